@@ -3,7 +3,10 @@
 set positional-arguments
 
 tools := "PYTHONPATH=" + quote(justfile_directory() / "tests/python") + " python3 -B -m leat_tools"
-release_leat := env("CARGO_TARGET_DIR", justfile_directory() / "target") / "release/leat"
+target := env("CARGO_TARGET_DIR", justfile_directory() / "target")
+# Tests take this binary, and benchmarks that of the release profile.
+with_leat := "LEAT_BIN=" + quote(env("LEAT_BIN", target / "checked/leat"))
+test_tools := with_leat + " LEAT_MEMBER=" + quote(env("LEAT_MEMBER", target / "debug/examples/group_member")) + " " + tools
 
 _list:
     @just --list --unsorted
@@ -11,10 +14,13 @@ _list:
 _release:
     cargo build --release
 
-_release-member:
-    cargo build --release -p leat -p leat-client --bin leat --example group_member
+_checked:
+    [ -n "${LEAT_BIN:-}" ] || cargo build --profile checked
 
-# The quick tier: format, clippy, cargo-deny, and all tests with small counts
+_member: _checked
+    cargo build -p leat -p leat-client --example group_member
+
+# Before a commit: format, clippy, cargo-deny, and all tests with small counts
 [group('check')]
 check:
     cargo fmt --all --check
@@ -22,7 +28,7 @@ check:
     cargo deny --locked check bans licenses sources
     cargo test --locked --workspace
 
-# The full tier: every check, with fresh seeds; `just ci openapi` runs one stage
+# The full tier: every check, on the shipped binary; `just ci openapi` runs one stage
 [group('check')]
 ci *STAGES:
     bash .ci/run --full "$@"
@@ -31,6 +37,11 @@ ci *STAGES:
 [group('check')]
 test *ARGS:
     cargo test --workspace "$@"
+
+# Run the unit tests of one crate: `just unit planner bind::`
+[group('check')]
+unit CRATE *ARGS:
+    shift && cargo test -p leat -p leat-{{ CRATE }} --lib "$@"
 
 # Run tests with the counts of the full tier
 [group('check')]
@@ -49,18 +60,18 @@ write-docs:
 
 # Test the HTTP API against its OpenAPI document; `just openapi --seed 2 --examples 500` runs longer
 [group('check')]
-openapi *ARGS: _release
-    {{ tools }} openapi "$@"
+openapi *ARGS: _checked
+    {{ test_tools }} openapi "$@"
 
 # Lint the web console, and test it in headless Chromium; `just console topics` runs one file
 [group('check')]
-console *ARGS: _release
-    {{ tools }} console "$@"
+console *ARGS: _checked
+    {{ test_tools }} console "$@"
 
 # Validate the Helm chart and the Compose file, and run them in namespaces; needs root
 [group('check')]
-deployment *ARGS: _release
-    {{ tools }} deployment "$@"
+deployment *ARGS: _checked
+    {{ test_tools }} deployment "$@"
 
 # Check the public crates against the APIs of all releases
 [group('check')]
@@ -80,31 +91,31 @@ sim *ARGS:
 
 # Kill one node COUNT times, one of three COUNT/10 times, and cut the power COUNT/100 times
 [group('long tests')]
-kills COUNT="10000" *ARGS="kills::": _release
-    LEAT_BIN={{ quote(release_leat) }} LEAT_TEST_FULL=1 LEAT_TEST_KILLS={{ COUNT }} \
+kills COUNT="10000" *ARGS="kills::": _checked
+    {{ with_leat }} LEAT_TEST_FULL=1 LEAT_TEST_KILLS={{ COUNT }} \
         LEAT_TEST_TIMEOUT=0 cargo test --workspace --test it {{ ARGS }} -- --include-ignored --nocapture --test-threads 1
 
 # Run COUNT random operator sequences on real brokers; `just operator 1 SEED` repeats one
 [group('long tests')]
-operator COUNT="200" SEED=`date +%s` JOBS="6": _release
-    LEAT_BIN={{ quote(release_leat) }} LEAT_TEST_FULL=1 LEAT_TEST_OPERATOR_SEED={{ SEED }} \
+operator COUNT="200" SEED=`date +%s` JOBS="6": _checked
+    {{ with_leat }} LEAT_TEST_FULL=1 LEAT_TEST_OPERATOR_SEED={{ SEED }} \
         LEAT_TEST_OPERATOR_SEQUENCES={{ COUNT }} LEAT_TEST_OPERATOR_JOBS={{ JOBS }} \
         LEAT_TEST_TIMEOUT=0 cargo test --workspace --test it operator::random:: -- --nocapture
 
 # Soak-test ten consumer groups while members and the broker are killed
 [group('long tests')]
-soak MINUTES="30" *ARGS: _release-member
-    {{ tools }} soak "$@"
+soak MINUTES="30" *ARGS: _member
+    {{ test_tools }} soak "$@"
 
 # Run all features on five secured brokers for two hours, with an upgrade and faults
 [group('long tests')]
-endurance *ARGS: _release
-    {{ tools }} endurance "$@"
+endurance *ARGS: _checked
+    {{ test_tools }} endurance "$@"
 
 # Restore 50 GB from the object store after the loss of every disk, and compare every record
 [group('long tests')]
-tiering *ARGS: _release
-    {{ tools }} tiering "$@"
+tiering *ARGS: _checked
+    {{ test_tools }} tiering "$@"
 
 # Run one fuzz target (needs a nightly toolchain and cargo-fuzz)
 [group('long tests')]
@@ -116,15 +127,15 @@ fuzz TARGET SECONDS="60":
 sanitize:
     RUSTFLAGS=-Zsanitizer=address cargo +nightly test -p leat-storage --lib --target "$(rustc --print host-tuple)"
 
-# Run third-party clients against a release build; `just compat java` runs one
+# Run third-party clients against an optimized build; `just compat java` runs one
 [group('compatibility')]
-compat *ARGS: _release-member
-    {{ tools }} compat "$@"
+compat *ARGS: _member
+    {{ test_tools }} compat "$@"
 
 # Run third-party schema registry clients; `just registry python` runs one
 [group('compatibility')]
-registry *ARGS: _release
-    {{ tools }} registry "$@"
+registry *ARGS: _checked
+    {{ test_tools }} registry "$@"
 
 # Compare ACL decisions with Apache Kafka's, over SETS random sets of ACLs
 [group('compatibility')]
@@ -133,29 +144,29 @@ acls SETS="10000":
 
 # Compare groups and transactions with Apache Kafka's, over SEQUENCES random sequences of requests
 [group('compatibility')]
-differential SEQUENCES="2000" *ARGS:
-    cargo build --release -p leat -p leat-differential
-    {{ tools }} differential --sequences {{ SEQUENCES }} {{ ARGS }}
+differential SEQUENCES="2000" *ARGS: _checked
+    cargo build -p leat -p leat-differential
+    {{ test_tools }} differential --driver {{ quote(target / "debug/leat-differential") }} --sequences {{ SEQUENCES }} {{ ARGS }}
 
 # Run the code of docs/python.md
 [group('compatibility')]
-python-page: _release
-    {{ tools }} python-page
+python-page: _checked
+    {{ test_tools }} python-page
 
 # Compare random SQL with DuckDB; `just batch --cases 10000` runs longer
 [group('compatibility')]
-batch *ARGS: _release
-    {{ tools }} batch "$@"
+batch *ARGS: _checked
+    {{ test_tools }} batch "$@"
 
 # Compare batch queries over loaded files with DuckDB
 [group('compatibility')]
-queries *ARGS: _release
-    {{ tools }} queries "$@"
+queries *ARGS: _checked
+    {{ test_tools }} queries "$@"
 
 # Run the same tests of psql and seven drivers on Leat and PostgreSQL; `--clients` and `--servers` select some
 [group('compatibility')]
-postgres-clients *ARGS: _release
-    {{ tools }} postgres-clients "$@"
+postgres-clients *ARGS: _checked
+    {{ test_tools }} postgres-clients "$@"
 
 # Compare random expressions with PostgreSQL 15; `just postgresql --verbose` lists what only one accepts
 [group('compatibility')]
@@ -165,23 +176,23 @@ postgresql *ARGS:
 
 # Compare SQL over random chains of compatible schemas with the formats' reference decoders
 [group('compatibility')]
-evolution *ARGS: _release
-    {{ tools }} evolution "$@"
+evolution *ARGS: _checked
+    {{ test_tools }} evolution "$@"
 
 # Send random typed rows from Parquet through each registry format, and back
 [group('compatibility')]
-round-trip *ARGS: _release
-    {{ tools }} round-trip "$@"
+round-trip *ARGS: _checked
+    {{ test_tools }} round-trip "$@"
 
 # Compare tables over the topics of Debezium's connector with their PostgreSQL database
 [group('compatibility')]
-debezium *ARGS: _release
-    {{ tools }} debezium "$@"
+debezium *ARGS: _checked
+    {{ test_tools }} debezium "$@"
 
 # Test the connectors with PostgreSQL and RabbitMQ; `just connectors faults` runs the tests with that word
 [group('compatibility')]
-connectors *ARGS: _release
-    {{ tools }} connectors "$@"
+connectors *ARGS: _checked
+    {{ test_tools }} connectors "$@"
 
 # Compare random query graphs with DuckDB, in memory; `just graphs --seed 7 --shrink` reduces a failure
 [group('compatibility')]
@@ -190,8 +201,8 @@ graphs *ARGS:
 
 # The same on three brokers that are killed, restarted and paused; `just graphs-faults --cases 1000` runs longer
 [group('compatibility')]
-graphs-faults *ARGS: _release
-    {{ tools }} graphs --brokers 3 --faults 5 --small-state "$@"
+graphs-faults *ARGS: _checked
+    {{ test_tools }} graphs --brokers 3 --faults 5 --small-state "$@"
 
 # Compare random MATCH_RECOGNIZE queries with a backtracking matcher, in memory; with `--flink`, with Flink SQL
 [group('compatibility')]
@@ -200,18 +211,18 @@ patterns *ARGS:
 
 # The same on five brokers that are killed, restarted and paused
 [group('compatibility')]
-patterns-faults *ARGS: _release
-    {{ tools }} patterns --brokers 5 --faults 5 --small-state "$@"
+patterns-faults *ARGS: _checked
+    {{ test_tools }} patterns --brokers 5 --faults 5 --small-state "$@"
 
 # Ordinary and careless SQL on five brokers of 256 MiB, with faults; `just isolation --runs 200` runs longer
 [group('compatibility')]
-isolation *ARGS: _release
-    {{ tools }} isolation "$@"
+isolation *ARGS: _checked
+    {{ test_tools }} isolation "$@"
 
 # Compare windows with Flink SQL and Kafka Streams; `just sql-peers --seeds 10` runs longer
 [group('compatibility')]
-sql-peers *ARGS: _release
-    {{ tools }} engines "$@"
+sql-peers *ARGS: _checked
+    {{ test_tools }} engines "$@"
 
 # Evaluate the SQL expression cases with Flink SQL; `just sql-flink json.table` runs one file
 [group('compatibility')]
@@ -220,7 +231,7 @@ sql-flink *ARGS:
 
 # Upgrade three brokers of a release (a commit or a binary) under load, roll back, and upgrade again
 [group('compatibility')]
-upgrade RELEASE="be43a59":
+upgrade RELEASE="b78a4722":
     {{ tools }} release upgrade "$@"
 
 # Archive the data directories of a release: `just keep v1.0 [path/to/leat]`

@@ -26,7 +26,10 @@ def main() -> int:
     if args.seed is None:
         first = os.environ.get("LEAT_SIM_FROM") or choose_seed(None, int(time.time()) * 1000)
         env = {**os.environ, "LEAT_SIM_FROM": str(first), "LEAT_SIM_SECONDS": str(args.duration)}
+        build = ["--profile", "checked"]
     else:
         env = {**os.environ, "LEAT_SIM_SEED": str(args.seed)}
-    command = ["cargo", "test", "--quiet", "--release", "-p", "leat-simulation", "--lib", "cluster::clusters_", "--", "--nocapture"]
+        # With `-p leat`, it reuses the build of the tests.
+        build = ["-p", "leat"]
+    command = ["cargo", "test", "--quiet", *build, "-p", "leat-simulation", "--lib", "cluster::clusters_", "--", "--nocapture"]
     return subprocess.run(command, cwd=ROOT, env=env | {"LEAT_TEST_TIMEOUT": "0"}).returncode

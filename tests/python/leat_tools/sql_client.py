@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 from .leat import ANY_PORT, Leat
-from .wait import Timeout, wait_until
+from .wait import TIMEOUT_S, Timeout, wait_until
 from .workspace import target_dir
 
 
@@ -33,11 +33,11 @@ class BrokerClient:
         data_dir = Path(self.directory.name, "data")
         self.broker = Leat(data_dir, http=ANY_PORT, settings=settings, log_level="warn").wait_ready()
         self.bootstrap, self.command = self.broker.bootstrap, self.broker.command
-        self.http = http.client.HTTPConnection(self.broker.http, timeout=60)
+        self.http = http.client.HTTPConnection(self.broker.http, timeout=TIMEOUT_S)
 
     def stop(self) -> None:
         self.http.close()
-        self.broker.stop(timeout_s=10)
+        self.broker.stop()
         self.directory.cleanup()
 
     def sql(self, text, until_end=False):
@@ -87,7 +87,7 @@ class InMemoryClient:
 
     def stop(self):
         self.process.stdin.close()
-        self.process.wait(10)
+        self.process.wait(TIMEOUT_S)
 
     def request(self, **fields):
         self.process.stdin.write(json.dumps(fields) + "\n")

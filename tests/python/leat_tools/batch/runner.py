@@ -17,12 +17,11 @@ import duckdb
 
 from ..seed import choose_seed
 from ..sql_client import BrokerClient, InMemoryClient, StatementError, millis
-from ..wait import wait_until
+from ..wait import TIMEOUT_S, wait_until
 from . import cases, changing, over, render
 
 STATEMENTS = 6
 OVERS = 2
-TIMEOUT_S = 20
 LATE_NOTICE = " rows were late for a window."
 
 

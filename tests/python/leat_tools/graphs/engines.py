@@ -18,7 +18,6 @@ from .sources import Record
 
 # A result row by column name.
 Fields = dict[str, Any]
-CLEANUP_TIMEOUT_S = 5
 
 
 class Failure(Exception):
@@ -194,7 +193,7 @@ class Brokers:
             return True
 
         with suppress(Failure):
-            wait_until("the case is dropped", drop, CLEANUP_TIMEOUT_S, retry_on=Failure, interval_s=0.5)
+            wait_until("the case is dropped", drop, retry_on=Failure, interval_s=0.5)
 
     def close(self) -> None:
         pass
