@@ -4,19 +4,23 @@
 
 source .ci/tools.sh
 
-# NAME:MINUTES, in order. The time limits allow for a build from cold on two cores.
+# NAME:MINUTES, in order. The time limits allow for a debug build from cold on two cores. On a clean checkout, name
+# `release` before a stage that needs the optimized binary.
 # shellcheck disable=SC2034 # read by .ci/run
-DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 tests:45 ignored-tests:30 few-graphs:10 few-patterns:10 nexmark:5 few-round-trips:10 clients:20 few-postgres-clients:10 few-connectors:10 isolation:20 browser:20)
+DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 smoke:10 tests:45 ignored-tests:30 few-graphs:10 few-patterns:10 nexmark:5 few-round-trips:10 clients:20 few-postgres-clients:10 few-connectors:10 isolation:20 browser:20)
 # shellcheck disable=SC2034
 FULL_STAGES=(
-  long-tests:150 scalar-json:40 python-rig:30 graphs:30 patterns:30 postgresql:30 tests-on-kafka:50 rustdoc:30 client-features:20 codecs:20 external-crate:20
-  semver:60 release:60 release-tests:90
+  long-tests:60 long-simulation:60 long-sql:60 scalar-json:40 graphs:30 patterns:30 postgresql:30 tests-on-kafka:50 rustdoc:30 client-features:20
+  codecs:20 external-crate:20 semver:60 release:90 release-tests:90 release-sql-tests:90 release-fault-tests:90 python-rig:30
   all-clients:70 segments:30 registry-clients:50 killed-brokers:50 differential:60 python-page:50
   openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 patterns-faults:50 long-isolation:90 sql-peers:50 patterns-flink:30
   evolution:30 round-trip:30 debezium:50 connectors:60 postgres-clients:30 upgrade:90 endurance:90 package:90
 )
 
+stages_up_to() { printf '%s\n' "${DEFAULT_STAGES[@]%:*}" "${FULL_STAGES[@]%:*}" | sed -n "1,/^$1\$/p"; }
+
 debug=$CARGO_TARGET_DIR/debug
+optimized=${CI_BINARY:-$CARGO_TARGET_DIR/$CI_PROFILE/leat}
 
 # Always the whole workspace, so that nothing is rebuilt with other features.
 cargo_test() { cargo test --locked --workspace --no-fail-fast "$@"; }
@@ -31,7 +35,22 @@ debug_tool() {
 
 release_tool() {
   stage_release
-  LEAT_BIN=$CARGO_TARGET_DIR/release/leat python3 -m leat_tools "$@"
+  LEAT_BIN=$optimized python3 -m leat_tools "$@"
+}
+
+# The client crate's group member needs no optimized build.
+compat_tool() {
+  cargo_test --no-run --quiet
+  LEAT_MEMBER=$debug/examples/group_member release_tool compat "$@"
+}
+
+# Runs a command of README.md, which must find everything compiled by the build of the workspace's tests.
+without_compiling() {
+  "$@" 2>&1 | tee "$CI_WORK/output"
+  if grep -q '^ *Compiling ' "$CI_WORK/output"; then
+    echo "$* enables other features than the workspace: compare \`cargo tree -e features\` with and without --workspace"
+    return 1
+  fi
 }
 
 stage_tools() {
@@ -55,20 +74,21 @@ stage_scripts() {
   shellcheck -x -S warning "${shell[@]}"
   (cd tests/python && mypy --cache-dir "$CI_WORK/mypy")
   actionlint
+  .ci/test-resume
 }
 
 stage_dependencies() { cargo-deny --locked check bans licenses sources; }
 
 stage_clippy() { cargo clippy --locked --workspace --all-targets -- -D warnings; }
 
-# The README's two commands share one build, so the second of them here must find everything compiled.
 stage_build() {
   cargo_test --no-run
-  cargo run --locked -- demo 2>&1 | tee "$CI_WORK/demo"
-  if grep -q Compiling "$CI_WORK/demo"; then
-    echo 'cargo run and cargo test enable different features: compare `cargo tree -e features` with and without --workspace'
-    return 1
-  fi
+  without_compiling cargo run --locked -- demo
+}
+
+stage_smoke() {
+  cargo_test --no-run --quiet
+  without_compiling cargo smoke --locked --no-fail-fast
 }
 
 stage_tests() { cargo_test; }
@@ -91,14 +111,28 @@ stage_browser() { debug_tool console shell topics; }
 
 # ---- With --full
 
-stage_long_tests() { LEAT_TEST_FULL=1 cargo_test --tests -- --include-ignored "${NOT_THIS_RELEASE[@]}"; }
+# The full counts of the tests that start no broker. Those of `it` run in the release stages.
+stage_long_tests() {
+  local targets
+  targets=$(cargo metadata --locked --no-deps --format-version 1 | jq -r '.packages[] | select(.name != "leat" and .name != "leat-sql-tests")
+    | .targets[] | select(.kind == ["test"] and ."required-features" == null) | "--test=" + .name')
+  # shellcheck disable=SC2086 # one word for each target
+  LEAT_TEST_FULL=1 cargo_test --exclude leat-simulation --exclude leat-sql-tests --lib $targets -- --include-ignored
+}
+
+# With `-p leat`, the dependencies have the workspace's features.
+long_package_tests() { LEAT_TEST_FULL=1 cargo test --locked --no-fail-fast -p leat -p "$@" --lib -- --include-ignored; }
+
+stage_long_simulation() { long_package_tests leat-simulation; }
+
+stage_long_sql() { long_package_tests leat-sql-tests --test released_graphs; }
 
 stage_scalar_json() {
   LEAT_TEST_FULL=1 SCALAR_JSON=1 cargo_test --lib --test it -- cases:: pipeline_output_matches \
     pipelines::exactly_once pipelines::leaders
 }
 
-stage_python_rig() { debug_tool cluster-check; }
+stage_python_rig() { release_tool cluster-check; }
 
 stage_few_graphs() { debug_tool graphs --from 1 --cases 120 --depth 3 --example "$debug/examples/in_memory_sql"; }
 
@@ -108,16 +142,16 @@ stage_few_patterns() { debug_tool patterns --from 1 --cases 150 --example "$debu
 
 stage_patterns() { debug_tool patterns --cases 2000 --example "$debug/examples/in_memory_sql"; }
 
-stage_evolution() { debug_tool evolution; }
+stage_evolution() { release_tool evolution; }
 
-stage_postgres_clients() { debug_tool postgres-clients; }
+stage_postgres_clients() { release_tool postgres-clients; }
 
-stage_debezium() { debug_tool debezium; }
+stage_debezium() { release_tool debezium; }
 
 stage_connectors() {
-  debug_tool connectors
+  release_tool connectors
   # PostgreSQL 17.5 has fixed the loss that this test guards against.
-  LEAT_TEST_POSTGRES=17.4 debug_tool connectors published_during
+  LEAT_TEST_POSTGRES=17.4 release_tool connectors published_during
 }
 
 stage_postgresql() { debug_tool postgresql --example "$debug/examples/in_memory_sql"; }
@@ -160,29 +194,44 @@ stage_external_crate() {
 
 stage_semver() { python3 -m leat_tools semver; }
 
-stage_release() { cargo build --locked --release -p leat -p leat-client -p leat-differential --bins --example group_member; }
+stage_release() { [ -n "$CI_BINARY" ] || cargo build --locked --profile "$CI_PROFILE" -p leat; }
 
-stage_release_tests() {
+# Runs integration tests with their full counts. Every broker and command is the optimized binary.
+release_tests() {
+  # These inject faults into a pipeline, or shorten the five minutes for which a sink keeps records.
+  local need_debug_assertions=(pipelines::isolation::a_pipeline_that_ pipelines::isolation::an_endless_slice_ pipelines::isolation::a_panic_
+    pipelines::migration_faults:: connectors::tasks::retention_waits_for_a_sink_ connectors::tasks::compaction_keeps_a_tombstone_)
+  local need_embedded_broker=(windows::test_brokers_ windows::a_test_broker_)
+  [ "$optimized" != "$CARGO_TARGET_DIR/checked/leat" ] || need_debug_assertions=()
   stage_release
-  # Only a debug build can inject faults into a pipeline, or shorten the five minutes for which a sink keeps records.
-  local faults=(--skip pipelines::isolation::a_pipeline_that_ --skip pipelines::isolation::an_endless_slice_
-    --skip pipelines::isolation::a_panic_ --skip pipelines::migration_faults::
-    --skip connectors::tasks::retention_waits_for_a_sink_ --skip connectors::tasks::compaction_keeps_a_tombstone_)
-  LEAT_BIN=$CARGO_TARGET_DIR/release/leat cargo_test --test it -- --include-ignored "${NOT_THIS_RELEASE[@]}" "${faults[@]}"
+  LEAT_TEST_FULL=1 LEAT_BIN=$optimized cargo_test --test it -- --include-ignored "${NOT_THIS_RELEASE[@]}" \
+    "${need_debug_assertions[@]/#/--skip=}" "${need_embedded_broker[@]/#/--skip=}" "$@"
 }
+
+SQL_TESTS=(pipelines:: postgres:: connectors:: released_sql::)
+FAULT_TESTS=(cluster:: operator:: kills:: durability::)
+
+stage_release_tests() { release_tests "${SQL_TESTS[@]/#/--skip=}" "${FAULT_TESTS[@]/#/--skip=}"; }
+
+stage_release_sql_tests() { release_tests "${SQL_TESTS[@]}" "${FAULT_TESTS[@]/#/--skip=}"; }
+
+stage_release_fault_tests() { release_tests "${FAULT_TESTS[@]}"; }
 
 # On a clean machine, two of the clients build librdkafka.
 stage_all_clients() {
   install_go
-  release_tool compat --data "$CI_WORK/compat"
+  compat_tool --data "$TMPDIR/compat"
 }
 
 # Kafka's DumpLogSegments reads segments of every shape, and those that the earlier stages left.
 stage_segments() {
+  local directories
   cargo_test --no-run --quiet
   "$debug/examples/segments" "$CI_WORK/shapes"
-  mkdir -p "$CI_WORK/compat" "$CARGO_TARGET_DIR/tmp"
-  python3 -m leat_tools dump-segments "$CI_WORK/shapes" "$CI_WORK/compat" "$TMPDIR" "$CARGO_TARGET_DIR/tmp"
+  mapfile -t directories < <(stages_up_to segments)
+  directories=("${directories[@]/#/$CI_RESULTS/data/}" "$CARGO_TARGET_DIR/tmp")
+  mkdir -p "${directories[@]}"
+  python3 -m leat_tools dump-segments "$CI_WORK/shapes" "${directories[@]}"
 }
 
 stage_registry_clients() {
@@ -191,9 +240,12 @@ stage_registry_clients() {
 }
 
 # The clients that retry without help from the application.
-stage_killed_brokers() { release_tool compat --cluster --kill-every 5 java leat; }
+stage_killed_brokers() { compat_tool --cluster --kill-every 5 java leat; }
 
-stage_differential() { release_tool differential --sequences 120; }
+stage_differential() {
+  cargo build --locked -p leat -p leat-differential
+  release_tool differential --driver "$debug/leat-differential" --sequences 120
+}
 
 stage_python_page() { release_tool python-page; }
 
@@ -225,12 +277,16 @@ stage_sql_peers() { release_tool engines --seeds 2; }
 
 stage_round_trip() { release_tool round-trip --cases 200; }
 
-stage_upgrade() { python3 -m leat_tools release upgrade be43a59; }
+stage_upgrade() {
+  release_tool release upgrade b78a4722
+  release_tool release upgrade be43a59
+}
 
 # Too short to judge whether resources stay flat.
 stage_endurance() { release_tool endurance --minutes 6; }
 
 stage_package() {
-  packaging/deb --output "$CI_WORK"
+  stage_release
+  packaging/deb --binary "$optimized" --output "$CI_WORK"
   packaging/check "$CI_WORK"/leat_*.deb
 }
