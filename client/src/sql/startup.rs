@@ -23,17 +23,21 @@ impl Sql {
     /// # Errors
     /// The broker is unreachable, or is still starting. The error then has what it is waiting for.
     pub async fn wait_until_started(&self, limit: Duration) -> Result<(), Error> {
-        let mut last_reason = "no response".to_owned();
+        let mut last_reason = None;
         let wait = async {
-            while let Some(reason) = self.startup_reason().await? {
-                last_reason = reason;
+            loop {
+                match self.startup_reason().await {
+                    Ok(Some(reason)) => last_reason = Some(reason),
+                    // It may be restarting.
+                    Err(Error::Connection { reason, .. }) if last_reason.is_some() => last_reason = Some(reason),
+                    result => return result.map(drop),
+                }
                 sleep(POLL_INTERVAL).await;
             }
-            Ok(())
         };
         let result = timeout(limit, wait).await;
         result.unwrap_or_else(|_| {
-            let reason = format!("timed out after {limit:?}: {last_reason}");
+            let reason = format!("timed out after {limit:?}: {}", last_reason.as_deref().unwrap_or("no response"));
             Err(Error::Connection { address: self.endpoint.address.clone(), reason })
         })
     }
