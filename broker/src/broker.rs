@@ -565,7 +565,7 @@ fn shadowed_topics(pipelines: &Arc<pipelines::Pipelines>) -> exposure::ShadowedT
             topic: shadow.topic,
             definition: shadow.name,
             owner: shadow.owner,
-            is_in_effect: shadow.reads_topic,
+            is_in_effect: shadow.is_in_effect,
         });
         Some(topics.collect())
     })

@@ -15,7 +15,8 @@ pub enum CatalogError {
     #[error("the name {name} is already in use: choose another one")]
     NameInUse { name: String },
     #[error(
-        "{owner} has defined {name} differently, without a permission on that name: drop it, or choose another name"
+        "{owner} has defined {name} without the permission to create a topic of that name, so it may not be what you \
+         mean: review it with SHOW CREATE, and then drop it without its topic, replace it, or grant that permission"
     )]
     NameTaken { name: String, owner: String },
     #[error("{topic} is an internal topic, which SQL cannot create, write or delete; use another topic")]

@@ -11,6 +11,7 @@ mod connectors;
 mod error;
 mod lineage;
 pub mod names;
+pub mod shadows;
 mod stages;
 mod statement;
 mod stored;

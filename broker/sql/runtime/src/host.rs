@@ -110,7 +110,7 @@ impl Pipelines {
     }
 
     /// The definitions that shadow topics; `None` if that is not known yet. It compiles nothing.
-    pub fn shadows(&self) -> Option<Vec<leat_sql_catalog::names::Shadow>> {
+    pub fn shadows(&self) -> Option<Vec<leat_sql_catalog::shadows::Shadow>> {
         let image = self.server.image();
         let is_known = self.catalog.lock().is_some() || image.statements().all(|it| it.creator.is_none());
         is_known.then(|| self.last_catalog().shadows(&self.server.config(), &image))

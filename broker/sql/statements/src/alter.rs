@@ -7,15 +7,19 @@ use leat_planner::sql::{self, Statement, StatementKind};
 use leat_sql_catalog::types_of;
 use leat_sql_runtime::Catalog;
 
-use super::Failure;
+use super::authorization::SqlAuthorizer;
+use super::{Failure, shadowing};
 
 /// The statement that an `ALTER` stands for, and its settings; `None` for any other statement.
 pub(super) fn expand(
+    authorizer: &SqlAuthorizer<'_>,
     catalog: &Catalog,
     statement: &Statement,
     settings: &Overrides,
 ) -> Result<Option<(Statement, Overrides)>, Failure> {
     let StatementKind::AddColumns { name, columns } = &statement.kind else { return Ok(None) };
+    // The client would become its owner. Like the lookup below, this check ignores quotes.
+    shadowing::check_not_ignored(authorizer, catalog, &sql::Identifier { quoted: false, ..name.clone() })?;
     let aliases = &catalog.definitions.aliases;
     let entry = catalog.find(aliases.resolve(name).as_ref().unwrap_or(&name.text))?;
     let stored = &entry.statement;

@@ -254,7 +254,6 @@ pub(super) fn authorize_as(
             }
         })?;
     }
-    leat_sql_catalog::names::check_existing(auth, catalog, action)?;
     Ok(protect_internal_topics(&image, catalog, action)?)
 }
 
@@ -262,8 +261,10 @@ impl From<Denial> for Failure {
     fn from(denial: Denial) -> Failure {
         match denial {
             Denial::MissingPermission(missing) => missing.into(),
-            Denial::TopicName(missing) => Failure::from(missing)
-                .with_hint("The statement would take the name of that topic: choose another name."),
+            Denial::TopicName(missing) => Failure::from(missing).with_hint(
+                "The statement would take the name of that topic from other users: choose another name. From feature \
+                 level 6, a stream or table over an existing topic can have it for its owner alone.",
+            ),
             Denial::Other(reason) => reason.into(),
         }
     }

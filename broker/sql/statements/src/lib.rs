@@ -347,7 +347,7 @@ async fn execute_statements(
             }
             catalog = visible_catalog();
         }
-        let altered = alter::expand(&catalog, statement, cx.settings)?;
+        let altered = alter::expand(&authorizer, &catalog, statement, cx.settings)?;
         let (statement, cx) =
             altered.as_ref().map_or((statement, cx), |(it, settings)| (it, infer::Context { settings, ..cx }));
         let PreparedStatement {
@@ -367,7 +367,7 @@ async fn execute_statements(
         let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out, pipelines };
         if boxed(undeclared.store_for(cx, &catalog, &compiled.action)).await? {
             catalog = visible_catalog();
-            shadowing::hide_shadows(&authorizer, &mut catalog, statement)?;
+            shadowing::resolve_names(&authorizer, &mut catalog, statement)?;
             statement_settings.extend(catalog.definitions.aliases.settings_for(&statement.text));
             compiled = settings::compile(server, &catalog, statement, &statement_settings, script.until_end)?;
         }

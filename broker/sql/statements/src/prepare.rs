@@ -41,7 +41,7 @@ pub(super) async fn prepare(
     until_end: bool,
 ) -> Result<PreparedStatement, ScriptError> {
     let (authorizer, server) = (session.authorizer, session.authorizer.server);
-    session.out.send_notices(shadowing::hide_shadows(authorizer, &mut catalog, statement)?).await?;
+    session.out.send_notices(shadowing::resolve_names(authorizer, &mut catalog, statement)?).await?;
     let settings = settings::effective_settings(server, &catalog, statement, session.settings);
     let cx = infer::Context { settings: &settings, ..session };
     if !rules::is_default(server, &catalog, statement, session.settings) {
@@ -124,7 +124,7 @@ async fn compile(
         definition.type_origin = TypeOrigin::Header;
         settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.setting());
     }
-    shadowing::qualify_if_needed(cx.authorizer, &catalog, statement, &mut compiled, &mut settings)?;
+    shadowing::assign_name(cx.authorizer, &catalog, statement, &mut compiled, &mut settings)?;
     Ok(PreparedStatement {
         parameters,
         compiled,

@@ -62,7 +62,10 @@ pub(super) async fn wait_for_topics(
     let (image, deadline) = (pipelines.server.image(), Deadline::after(timeout));
     let catalog = pipelines.catalog(&image);
     let is_unwritten = |name: &str| image.topic(name).is_some_and(|topic| writers(&catalog, topic.id).count() == 0);
-    let is_terminated = |name: &str| catalog.definitions.is_orphaned(name);
+    let is_terminated = |name: &str| {
+        catalog.definitions.is_orphaned(name)
+            && catalog.shadows(&pipelines.server.config(), &image).iter().all(|shadow| shadow.name != name)
+    };
     let stale = catalog
         .definitions
         .iter()

@@ -1,76 +1,128 @@
-//! Applies the rules of [`leat_sql_catalog::names`] to a statement, so that no user's definition
-//! shadows a topic for others without permission.
+//! Applies the rules of [`leat_sql_catalog::names`] and [`leat_sql_catalog::shadows`] to a statement,
+//! so that no user's definition shadows a topic for others without permission.
 
 use std::sync::Arc;
 
 use leat_config::Overrides;
 use leat_metadata::ErrorKind;
 use leat_planner::compile::{Action, Aliases, Compiled, Definition};
-use leat_planner::sql::{Statement, StatementKind};
+use leat_planner::sql::{Identifier, Statement, StatementKind};
 use leat_sql_catalog::CatalogError;
-use leat_sql_catalog::names::{Shadow, declaration, needs_qualified_name};
+use leat_sql_catalog::names::{declaration, needs_qualified_name};
+use leat_sql_catalog::shadows::Shadow;
 use leat_sql_runtime::Catalog;
 
 use super::Failure;
 use super::authorization::SqlAuthorizer;
 use super::define::kind_name;
 
-/// Hides the definitions that would take the place of the topics which a statement reads or writes.
-/// Returns a notice for each.
-pub(super) fn hide_shadows(
+/// Changes the catalog so that the names of a statement mean what its client expects, or fails if they
+/// cannot. Returns a notice for each definition that shadows one of its topics.
+pub(super) fn resolve_names(
     authorizer: &SqlAuthorizer<'_>,
     catalog: &mut Arc<Catalog>,
     statement: &Statement,
 ) -> Result<Vec<String>, Failure> {
-    let names = match &statement.kind {
-        // An administrator inspects the definition before dropping it.
-        StatementKind::ShowCreate { .. } => Vec::new(),
-        StatementKind::Advance { stream, .. } => vec![stream],
-        kind => kind.source_names(),
+    let (names, target) = match &statement.kind {
+        // These reach an ignored definition, so that it can be removed. With a schema, an alias does not hide it.
+        StatementKind::ShowCreate { name, .. } | StatementKind::Drop { name, .. } => {
+            if name.schema.is_some() && catalog.definitions.iter().any(|it| name.matches(&it.name)) {
+                Arc::make_mut(catalog).definitions.aliases = Aliases::default();
+            }
+            let deleted = matches!(statement.kind, StatementKind::Drop { delete_topic: true, .. }).then_some(name);
+            deleted.map_or(Ok(()), |name| check_not_ignored(authorizer, catalog, name))?;
+            (Vec::new(), deleted)
+        }
+        StatementKind::Advance { stream, .. } => (vec![stream], Some(stream)),
+        kind => (kind.source_names(), kind.insert_target()),
     };
     let mut notices = Vec::new();
     for written in names {
-        let shadow = authorizer.with_auth_context(|auth| catalog.ignored_definition(auth, written));
-        let Some(Shadow { name, owner, topic, .. }) = shadow else { continue };
-        Arc::make_mut(catalog).hide(&name);
-        // A stored statement is compiled again with all definitions, and would then get the hidden one.
-        if catalog.definitions.find(written).is_some() {
-            return Err(CatalogError::NameTaken { name, owner }.into());
+        while let Some(shadow) = authorizer.with_auth_context(|auth| catalog.shadow(auth, written)) {
+            notices.extend(Some(notice(&shadow)).filter(|notice| !notices.contains(notice)));
+            if shadow.is_in_effect {
+                break;
+            }
+            Arc::make_mut(catalog).hide(&shadow.name);
         }
-        notices.push(format!(
-            "{name} means topic {topic}. The definition of that name is ignored, because its owner {owner} may not \
-             create that topic."
-        ));
+        check_unambiguous(catalog, statement, written)?;
     }
+    target.map_or(Ok(()), |name| authorizer.with_auth_context(|auth| catalog.check_target(auth, name)))?;
     Ok(notices)
 }
 
-/// Gives a declaration a qualified name, if it may not have the one in its statement.
-pub(super) fn qualify_if_needed(
+fn notice(Shadow { name, owner, topic, is_in_effect }: &Shadow) -> String {
+    let effect = if *is_in_effect { "decides the columns of" } else { "is ignored, and the name means" };
+    format!("The definition {name} {effect} topic {topic}, which its owner {owner} may not create. See `leat doctor`.")
+}
+
+/// For a statement that changes a definition, and cannot apply to the topic of its name instead.
+pub(super) fn check_not_ignored(
+    authorizer: &SqlAuthorizer<'_>,
+    catalog: &Catalog,
+    name: &Identifier,
+) -> Result<(), CatalogError> {
+    let shadow = authorizer.with_auth_context(|auth| catalog.shadow(auth, name));
+    shadow.filter(|it| !it.is_in_effect).map_or(Ok(()), |shadow| Err(shadow.into()))
+}
+
+/// A stored statement is compiled again with the hidden definitions, so none may capture its names.
+fn check_unambiguous(catalog: &Catalog, statement: &Statement, written: &Identifier) -> Result<(), Failure> {
+    // A replacement is compiled at the position of the original, where even an exact match may be missing.
+    let is_replacement = match &statement.kind {
+        StatementKind::CreateAs(create) => create.or_replace,
+        StatementKind::InsertSelect { .. } => false,
+        _ => return Ok(()),
+    };
+    let Some(found) = catalog.definitions.find(written).filter(|it| it.alias.is_none()) else { return Ok(()) };
+    let mut all = catalog.all_including_hidden().filter_map(|entry| entry.definition());
+    if (is_replacement || found.name != written.text)
+        && all.any(|other| written.matches(&other.name) && catalog.definitions.get(&other.name).is_none())
+    {
+        let message = format!("'{}' matches several names: write \"{}\" in quotes", written.text, found.name);
+        return Err(Failure::new(ErrorKind::Invalid, message));
+    }
+    Ok(())
+}
+
+/// Checks the name that a statement defines. A declaration that may not have it gets a qualified one.
+pub(super) fn assign_name(
     authorizer: &SqlAuthorizer<'_>,
     catalog: &Catalog,
     statement: &Statement,
     compiled: &mut Compiled,
     settings: &mut Overrides,
 ) -> Result<(), Failure> {
-    let name = match (&statement.kind, &compiled.action) {
-        (StatementKind::Define(define), Action::Define { already_exists: false, .. }) => &define.name,
-        (StatementKind::CreateAs(create), _) => &create.name,
+    let name = match &statement.kind {
+        StatementKind::Define(define) => &define.name,
+        StatementKind::CreateAs(create) => &create.name,
         _ => return Ok(()),
     };
-    if let Some(qualified) = catalog.definitions.aliases.resolve(name)
-        && declaration(&compiled.action).is_none()
+    authorizer.with_auth_context(|auth| catalog.check_existing(auth, name, &statement.text, &compiled.action))?;
+    if let Some(old) = catalog.definitions.find(name).filter(|old| old.alias.is_some())
+        && !matches!(compiled.action, Action::Define { already_exists: true, .. })
+        && declaration(&compiled.action).is_none_or(|new| new.alias.is_none())
     {
-        let message = format!("{} means {qualified}: drop that first, or choose another name", name.text);
+        let message = format!(
+            "{} can only be replaced by its owner's declaration of {}: drop it first, or choose another name",
+            old.name,
+            old.declared_name()
+        );
         return Err(Failure::new(ErrorKind::AlreadyExists, message));
     }
     let topic =
         authorizer.with_auth_context(|auth| needs_qualified_name(auth, catalog, &compiled.action).map(str::to_owned));
     if let (Some(topic), Action::Define { definition, replaces, .. }) = (topic, &mut compiled.action) {
         settings.extend(qualify(authorizer, definition));
-        *replaces = false;
+        if std::mem::take(replaces) {
+            let name = definition.declared_name();
+            compiled.notices.push(format!(
+                "The earlier {name} remains, as public.{name} in DROP. Its pipelines and views use it until they are replaced."
+            ));
+        }
         compiled.notices.push(format!(
-            "{} {} has this name only for you. Declaring it for all users needs the permission to create topic {topic}.",
+            "{} {} has this name only for you. To share it, drop it, and declare it with the permission to create \
+             topic {topic}.",
             kind_name(definition),
             definition.declared_name()
         ));

@@ -91,7 +91,8 @@ fn listed_definitions<'a>(cx: Context<'_>, catalog: &'a Catalog, statement: &Sta
             return Some(Cow::Owned(Definition { name: it.declared_name().to_owned(), ..it.clone() }));
         }
         let name = Identifier { text: it.name.clone(), quoted: false, schema: None, at: statement.at };
-        let is_ignored = cx.authorizer.with_auth_context(|auth| catalog.ignored_definition(auth, &name)).is_some();
+        let is_ignored =
+            cx.authorizer.with_auth_context(|auth| catalog.shadow(auth, &name)).is_some_and(|it| !it.is_in_effect);
         (!is_ignored && aliases.resolve(&name).is_none()).then_some(Cow::Borrowed(it))
     };
     catalog.definitions.iter().filter_map(listed).collect()

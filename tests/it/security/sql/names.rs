@@ -11,16 +11,17 @@ use crate::harness::{CommandOutput, leat_command, wait_until};
 use crate::released::archive;
 
 const TOTAL: &str = "SELECT SUM(amount) FROM purchases";
+const TAKEN: &str = "User:ann has defined";
 
 fn declare(name: &str, columns: &str, topic: &str) -> String {
     format!("CREATE STREAM {name} ({columns}) WITH (kafka_topic='{topic}', value_format='JSON')")
 }
 
 impl Fixture {
-    /// The users `ann` and `bob` may read the undeclared topic `purchases`, and have no permission on `payroll`.
+    /// Three users may read the undeclared topic `purchases`, and have no permission on `payroll`.
     async fn with_topics(directory: tempfile::TempDir) -> Fixture {
         let fixture = Fixture::start_in(directory).await;
-        for user in ["ann", "bob"] {
+        for user in ["ann", "Ann", "bob"] {
             let credential = ScramChange::set(user, ScramMechanism::Sha512, user);
             fixture.admin.alter_scram_credentials(&[credential]).await.unwrap().remove(0).unwrap();
             fixture.allow(&[Acl::allow(format!("User:{user}"), Read, AclResource::Topic, "purchases")]).await;
@@ -96,8 +97,9 @@ async fn each_reader_has_its_own_declaration_of_a_topic() {
     assert!(notices.contains("only for you"), "{notices}");
     assert_eq!(fixture.value("bob", TOTAL).await, 30);
     fixture.run("bob", &declare("PURCHASES", "shop STRING, amount AS 2", "purchases")).await;
+    fixture.run("Ann", &declare("purchases", "shop STRING, amount AS 3", "purchases")).await;
     fixture.run("admin", "CREATE VIEW amounts AS SELECT amount FROM purchases").await;
-    for (user, total) in [("ann", 2), ("bob", 4), ("admin", 30)] {
+    for (user, total) in [("ann", 2), ("bob", 4), ("Ann", 6), ("admin", 30)] {
         assert_eq!(fixture.value(user, "SELECT SUM(purchases.amount) FROM purchases").await, total, "{user}");
         assert_eq!(fixture.value(user, "SELECT SUM(amount) FROM amounts").await, 30, "{user}");
     }
@@ -110,6 +112,8 @@ async fn each_reader_has_its_own_declaration_of_a_topic() {
     assert_eq!([fixture.value("ann", notes).await, fixture.value("admin", notes).await], [1, 0]);
     fixture.assert_refused("bob", "DROP STREAM `purchases@ann`", "not authorized to alter").await;
     fixture.assert_refused("admin", "ALTER STREAM `purchases@ann` ADD COLUMN x INT", "only its owner").await;
+    let replacement = declare("`purchases@ann`", "x INT", "purchases").replace("CREATE", "CREATE OR REPLACE");
+    fixture.assert_refused("admin", &replacement, "only be replaced by its owner").await;
     fixture.run("ann", "DROP STREAM purchases").await;
     fixture.run("admin", "DROP STREAM `PURCHASES@bob`").await;
     assert_eq!([fixture.value("ann", TOTAL).await, fixture.value("bob", TOTAL).await], [30, 30]);
@@ -131,6 +135,7 @@ async fn stored_statements_keep_their_owners_declaration_across_a_restart() {
     expect(&mut fixture.sql("admin"), "ann_total", &[&[json!("a"), json!(3)]]).await;
     let both = "SELECT SUM(amount) FROM (SELECT amount FROM ann_view UNION ALL SELECT amount FROM purchases) t";
     assert_eq!([fixture.value("admin", both).await, fixture.value("ann", both).await], [63, 6]);
+    assert!(fixture.run("admin", "SHOW CREATE VIEW ann_view").await.contains("purchases means purchases@ann"));
     fixture.run("admin", "DROP STREAM purchases").await;
 }
 
@@ -200,6 +205,7 @@ async fn a_name_that_is_not_the_readers_to_take_is_refused() {
         (copy, "not authorized to create topic payroll"),
         (&declare("`PAY`", "amount BIGINT", "purchases"), "not authorized to alter topic payroll"),
         (&declare("`later$counts`", "late BIGINT", "purchases"), "already in use"),
+        (&declare("`purchases@bob`", "amount BIGINT", "purchases"), "already in use"),
         (&declare("`function F`", "amount BIGINT", "purchases"), "already in use"),
     ] {
         fixture.assert_refused("ann", text, expected).await;
@@ -209,7 +215,15 @@ async fn a_name_that_is_not_the_readers_to_take_is_refused() {
     fixture.run("ann", &if_missing("purchases")).await;
     fixture.run("bob", &if_missing("purchases")).await;
     let script = format!("{}; INSERT INTO bonus VALUES (99)", if_missing("bonus"));
-    fixture.assert_refused("admin", &script, "User:ann has defined bonus differently").await;
+    fixture.assert_refused("admin", &script, TAKEN).await;
+    for text in ["INSERT INTO bonus VALUES (99)", "DROP STREAM IF EXISTS bonus DELETE TOPIC"] {
+        fixture.assert_refused("admin", text, TAKEN).await;
+    }
+    let report = |filter| format!("CREATE VIEW IF NOT EXISTS report AS SELECT amount FROM purchases {filter}");
+    fixture.run("ann", &report("WHERE amount < 0")).await;
+    fixture.run("admin", &report("WHERE amount < 0")).await;
+    fixture.assert_refused("admin", &report(""), TAKEN).await;
+    fixture.run("admin", &declare("reports", "amount BIGINT", "report")).await;
     assert_eq!(fixture.value("ann", TOTAL).await, 30);
 }
 
@@ -223,8 +237,53 @@ async fn a_declaration_from_before_level_6_stays_and_is_reported() {
     fixture.expect_doctor("admin", &["purchases of User:ann shadows topic purchases"]);
 
     fixture.leat("admin", &["cluster", "upgrade", "--execute"]).ok();
+    fixture.run("ann", "ALTER STREAM purchases ADD COLUMN note STRING").await;
+    assert!(fixture.run("bob", "SELECT note FROM purchases").await.contains("User:ann"));
     fixture.run("ann", &computed.replace("CREATE", "CREATE OR REPLACE")).await;
     assert_eq!([fixture.value("ann", TOTAL).await, fixture.value("bob", TOTAL).await], [json!(0), json!(30.0)]);
     fixture.allow(&[acl_for_ann(Create, "purchases")]).await;
     fixture.expect_doctor("admin", &[]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_ignored_definition_can_only_be_shown_and_dropped() {
+    let fixture = fixture().await;
+    for name in ["payroll", "`PAYROLL`"] {
+        fixture.run("ann", &declare(name, "amount BIGINT", "purchases")).await;
+    }
+    for text in ["DROP STREAM IF EXISTS payroll DELETE TOPIC", "ALTER STREAM payroll ADD COLUMN note STRING"] {
+        fixture.assert_refused("admin", text, TAKEN).await;
+    }
+    let view = "CREATE VIEW wages AS SELECT amount FROM payroll; SELECT SUM(amount) FROM wages";
+    assert_eq!(fixture.value("admin", view).await, 1000);
+    assert!(fixture.value("admin", r#"SHOW CREATE STREAM public."payroll""#).await.to_string().contains("purchases"));
+    fixture.run("admin", r#"DROP STREAM public."payroll"; DROP STREAM public."PAYROLL""#).await;
+    fixture.expect_doctor("admin", &[]);
+    assert_eq!(
+        [fixture.value("admin", "SELECT SUM(amount) FROM wages").await, fixture.value("admin", TOTAL).await],
+        [1000, 30]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_remains_of_a_readers_terminated_view_is_ignored() {
+    let fixture = fixture().await;
+    let view =
+        "CREATE VIEW payroll AS SELECT CAST(amount AS STRING) AS amount FROM s; TERMINATE payroll; DROP STREAM s";
+    fixture.run("ann", &format!("{}; {view}", declare("s", "amount BIGINT", "purchases"))).await;
+    let query = "SET 'wait' = '10 s'; SELECT MAX(amount) FROM payroll";
+    assert_eq!(fixture.value("admin", query).await, 1000);
+    assert!(!fixture.run("admin", query).await.contains("no longer updated"));
+    fixture.expect_doctor("admin", &["payroll of User:ann"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hidden_spelling_does_not_capture_a_stored_statement() {
+    let fixture = fixture().await;
+    fixture.allow(&[acl_for_ann(Describe, "payroll")]).await;
+    fixture.run("ann", &declare("`P`", "amount BIGINT", "payroll")).await;
+    fixture.run("admin", &declare("`p`", "amount BIGINT", "purchases")).await;
+    fixture.assert_refused("bob", "CREATE VIEW v AS SELECT amount FROM P", r#"write "p" in quotes"#).await;
+    fixture.run("bob", r#"CREATE VIEW v AS SELECT amount FROM "p""#).await;
+    assert_eq!(fixture.value("admin", "SELECT SUM(amount) FROM v").await, 30);
 }

@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use leat_admin::Caller;
+use leat_authorizer::is_reserved_for_view;
 use leat_config::Overrides;
 use leat_metadata::{ErrorKind, Image, Statement, VIEW_SETTING};
 use leat_node::views::ViewRequest;
@@ -68,7 +69,10 @@ pub(super) async fn materialize_for(
         _ => None,
     };
     let topics = match action {
-        Action::Define { definition, already_exists: false, .. } if definition.name != definition.topic => {
+        Action::Define { definition, already_exists: false, .. }
+            if definition.name != definition.topic
+                && is_reserved_for_view(&pipelines.server.config(), &image, &definition.topic) =>
+        {
             vec![definition.topic.as_str()]
         }
         Action::Create { plan, upstream_join, already_exists: false, .. } => {
