@@ -1,23 +1,26 @@
 #!/usr/bin/env bash
 # The stages of `.ci/run`: the function `stage_a_b` is the stage `a-b`. Each runs in its own shell, ends at its first
-# failing command, and builds what it needs.
+# failing command, and builds what it needs. Only the optimized binary has a stage of its own.
 
 source .ci/tools.sh
 
-# NAME:MINUTES, in order. The time limits allow for a debug build from cold on two cores. On a clean checkout, name
-# `release` before a stage that needs the optimized binary.
+# NAME:MINUTES, in order. The time limits allow for a build from cold on two cores.
+RELEASE_STAGE=release:90
 # shellcheck disable=SC2034 # read by .ci/run
 DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 smoke:10 tests:45 ignored-tests:30 few-graphs:10 few-patterns:10 nexmark:5 few-round-trips:10 clients:20 few-postgres-clients:10 few-connectors:10 isolation:20 browser:20)
 # shellcheck disable=SC2034
 FULL_STAGES=(
-  long-tests:60 long-simulation:60 long-sql:60 scalar-json:40 graphs:30 patterns:30 postgresql:30 tests-on-kafka:50 rustdoc:30 client-features:20
-  codecs:20 external-crate:20 semver:60 release:90 release-tests:90 release-sql-tests:90 release-fault-tests:90 python-rig:30
+  long-tests:60 long-simulation:60 long-sql:60 scalar-json:40 graphs:30 patterns:30 patterns-flink:30 postgresql:30 tests-on-kafka:50 rustdoc:30 client-features:20
+  codecs:20 external-crate:20 semver:60 "$RELEASE_STAGE" release-tests:90 release-sql-tests:90 release-fault-tests:90 python-rig:30
   all-clients:70 segments:30 registry-clients:50 killed-brokers:50 differential:60 python-page:50
-  openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 patterns-faults:50 long-isolation:90 sql-peers:50 patterns-flink:30
+  openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 patterns-faults:50 long-isolation:90 sql-peers:50
   evolution:30 round-trip:30 debezium:50 connectors:60 postgres-clients:30 upgrade:90 endurance:90 package:90
 )
 
 stages_up_to() { printf '%s\n' "${DEFAULT_STAGES[@]%:*}" "${FULL_STAGES[@]%:*}" | sed -n "1,/^$1\$/p"; }
+
+# Whether one of these stages comes after `release`, and so takes its binary.
+needs_release() { printf '%s\n' "$@" | grep -Fxv -f <(stages_up_to release) >/dev/null; }
 
 debug=$CARGO_TARGET_DIR/debug
 optimized=${CI_BINARY:-$CARGO_TARGET_DIR/$CI_PROFILE/leat}
@@ -34,7 +37,6 @@ debug_tool() {
 }
 
 release_tool() {
-  stage_release
   LEAT_BIN=$optimized python3 -m leat_tools "$@"
 }
 
@@ -88,7 +90,7 @@ stage_build() {
 
 stage_smoke() {
   cargo_test --no-run --quiet
-  without_compiling cargo smoke --locked --no-fail-fast
+  without_compiling cargo --locked smoke
 }
 
 stage_tests() { cargo_test; }
@@ -203,7 +205,6 @@ release_tests() {
     pipelines::migration_faults:: connectors::tasks::retention_waits_for_a_sink_ connectors::tasks::compaction_keeps_a_tombstone_)
   local need_embedded_broker=(windows::test_brokers_ windows::a_test_broker_)
   [ "$optimized" != "$CARGO_TARGET_DIR/checked/leat" ] || need_debug_assertions=()
-  stage_release
   LEAT_TEST_FULL=1 LEAT_BIN=$optimized cargo_test --test it -- --include-ignored "${NOT_THIS_RELEASE[@]}" \
     "${need_debug_assertions[@]/#/--skip=}" "${need_embedded_broker[@]/#/--skip=}" "$@"
 }
@@ -286,7 +287,6 @@ stage_upgrade() {
 stage_endurance() { release_tool endurance --minutes 6; }
 
 stage_package() {
-  stage_release
   packaging/deb --binary "$optimized" --output "$CI_WORK"
   packaging/check "$CI_WORK"/leat_*.deb
 }
