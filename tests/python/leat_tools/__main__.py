@@ -38,7 +38,7 @@ SUBCOMMANDS = {
     "endurance": ("endurance.launcher", "run all features on five secured brokers for hours, with an upgrade and faults"),
     "cluster-check": ("cluster_check", "test the cluster rig: five brokers in racks, with faults"),
     "sim": ("simulation", "trace one simulation seed, or search for a failing one"),
-    "release": ("releases", "archive the data of a release, or test an upgrade from it"),
+    "release": ("releases", "build a release, archive its data, or test an upgrade from it"),
     "release-sql": ("released_sql", "extract the SQL of a release's documentation into tests/released"),
     "semver": ("semver", "check the public crates against the APIs of all releases"),
     "bench-page": ("bench.runner", "measure and write every figure of bench/README.md"),

@@ -24,6 +24,10 @@ def compat_cache() -> Path:
     return user_cache("LEAT_COMPAT_CACHE", "leat-compat")
 
 
+def tools_cache() -> Path:
+    return user_cache("LEAT_TOOLS_CACHE", "leat-tools")
+
+
 def require(**packages: str) -> None:
     """Checks that programs are on PATH. Each keyword is a program, its value the Debian package."""
     for program, package in packages.items():

@@ -9,13 +9,12 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from .cache import run_quietly, user_cache
+from .cache import run_quietly, tools_cache
+from .releases import RELEASES, extract_source
 from .workspace import ROOT, target_dir
 
 # The tool must support the rustdoc JSON format of the Rust toolchain in use.
 TOOL_VERSION = "0.51.0"
-# Oldest first.
-RELEASES = ("b63ded3", "b81221a", "be43a59")
 CRATES = ("leat_protocol", "leat_client", "leat_broker")
 # The tool cannot follow re-exports from other crates, and reports them as removed. These items are
 # checked by compiling tests/api/leat_broker.rs instead.
@@ -25,13 +24,9 @@ REEXPORTS = re.compile(
 RUSTDOC_FLAGS = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow"
 
 
-def cache_dir() -> Path:
-    return user_cache("LEAT_TOOLS_CACHE", "leat-tools")
-
-
 def install() -> Path:
     """Builds without optimization, because an optimized build takes longer than all the checks."""
-    root = cache_dir() / f"cargo-semver-checks-{TOOL_VERSION}"
+    root = tools_cache() / f"cargo-semver-checks-{TOOL_VERSION}"
     tool = root / "bin/cargo-semver-checks"
     if not tool.exists():
         profile = ("--debug", "--config", "profile.dev.debug=false", "--config", 'profile.dev.package."*".opt-level=0')
@@ -55,12 +50,11 @@ def document(source: Path, output: Path) -> Path:
 
 def document_release(commit: str) -> Path:
     rustc = subprocess.check_output(["rustc", "--version"], text=True).split()[1]
-    output = cache_dir() / f"rustdoc-{commit}-{rustc}"
+    output = tools_cache() / f"rustdoc-{commit}-{rustc}"
     if all((output / f"{crate}.json").exists() for crate in CRATES):
         return output
     with tempfile.TemporaryDirectory() as source:
-        # `--touch` makes Cargo rebuild crates that another tree has left in the target directory.
-        subprocess.run(["tar", "--extract", "--touch"], input=subprocess.check_output(["git", "archive", commit], cwd=ROOT), cwd=source, check=True)
+        extract_source(commit, Path(source))
         return document(Path(source), output)
 
 

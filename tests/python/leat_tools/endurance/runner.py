@@ -17,7 +17,7 @@ from ..connectors.proxy import Proxy
 from ..connectors.servers import Database, Postgres
 from ..leat import require_binary
 from ..ports import free_port
-from ..releases import release_binary
+from ..releases import RELEASES, release_binary
 from ..seed import choose_seed
 from ..tiering import minio
 from ..wait import wait_until
@@ -151,7 +151,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="leat_tools endurance", description=__doc__)
     parser.add_argument("--minutes", type=float, default=120, help="how long to inject faults after the upgrade")
     parser.add_argument("--seed", type=int)
-    parser.add_argument("--old", default="be43a59", metavar="RELEASE", help="a commit, a tag or the path of a binary")
+    parser.add_argument("--old", default=RELEASES[-1], metavar="RELEASE", help="a commit, a tag or the path of a binary")
     parser.add_argument("--keep-going", action="store_true", help="continue after a failure, although its records will expire")
     options = parser.parse_args()
     old, seed, root = Path(release_binary(options.old)), choose_seed(options.seed), Path(tempfile.mkdtemp(prefix="leat-endurance-"))
