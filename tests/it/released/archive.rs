@@ -5,10 +5,13 @@
 //! three.tar.gz      the directories of three brokers killed under load: node-1, node-2, node-3
 //! level3.tar.gz     the data directory of a broker with what feature levels 2 and 3 add, if the release has them
 //! level4.tar.gz     the data directory and the object store of a killed broker with what level 4 adds
+//! level5.tar.gz     the same for level 5
+//! connectors.tar.xz a killed broker and its PostgreSQL: see leat_tools/connectors/released.py
 //! alone.txt ...     what that release read from them, follow-up statements, and their results
 //! formats.txt       the formats that it reads
-//! plans.txt         the stored plans of the graphs in level4.tar.gz
+//! plans.txt         the stored plans of the graphs in level4.tar.gz; level5-plans.txt likewise
 //! hashes.txt        what they emit and save for seeded input: see tests/sql/tests/released_graphs
+//! cases/            the results of the SQL cases, with corrections.txt: see tests/sql/README.md
 //! ```
 
 use std::collections::BTreeSet;
@@ -46,11 +49,11 @@ pub(super) fn all() -> BTreeSet<String> {
     releases.flat_map(|release| entries(&release)).filter_map(name).collect()
 }
 
-pub(super) fn plans_file(release: &str) -> PathBuf {
-    directory().join(release).join("plans.txt")
+pub(super) fn file(release: &str, name: &str) -> PathBuf {
+    directory().join(release).join(name)
 }
 
-/// The contents of [`plans_file`] for a data directory: the name, version and JSON of each plan.
+/// The contents of `plans.txt` for a data directory: the name, version and JSON of each plan.
 pub(super) fn plan_lines(data: &Path) -> String {
     let line =
         |(name, plan): (String, Vec<u8>)| format!("{name} {} {}\n", plan[0], String::from_utf8_lossy(&plan[1..]));

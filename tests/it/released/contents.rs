@@ -52,8 +52,8 @@ pub(super) async fn read(endpoints: &Endpoints) -> Vec<String> {
     lines
 }
 
-/// The output of all pipelines. For `EMIT CHANGES` only the latest record of each key is included,
-/// since the number of emitted changes depends on timing.
+/// The output of all pipelines. For `EMIT CHANGES` and materialized views only the latest record of
+/// each key is included, since the number of emitted changes depends on timing.
 pub(super) async fn results(endpoints: &Endpoints) -> Vec<String> {
     let mut lines = Vec::new();
     let pipelines = rows(endpoints, "SHOW PIPELINES;").await;
@@ -63,7 +63,7 @@ pub(super) async fn results(endpoints: &Endpoints) -> Vec<String> {
         let partitions = partitions(&admin, &[topic]).await;
         admin.close().await;
         let written = consume(endpoints, &partitions, IsolationLevel::ReadUncommitted).await;
-        let mut shown: Vec<String> = if statement.contains("EMIT CHANGES") {
+        let mut shown: Vec<String> = if statement.contains("EMIT CHANGES") || statement.contains("MATERIALIZED VIEW") {
             let newest: BTreeMap<String, &ConsumerRecord> =
                 written.iter().map(|record| (bytes(record.key.as_deref()), record)).collect();
             newest.iter().map(|(key, record)| format!("{topic} {key} {}", bytes(record.value.as_deref()))).collect()
@@ -122,7 +122,7 @@ async fn topics(admin: &Admin, lines: &mut Vec<String>) -> Vec<TopicPartition> {
     }
     // Intermediate pipeline topics are retained only as long as the stages need them.
     let is_intermediate =
-        |name: &str| ["-partials", "-joined"].iter().any(|end| name.ends_with(end)) || name.contains("-savepoint-");
+        |name: &str| name.ends_with("-joined") || ["-partials", "-savepoint-"].iter().any(|part| name.contains(part));
     let names: Vec<&str> = topics
         .iter()
         .filter(|topic| !topic.internal && !is_intermediate(&topic.name))

@@ -141,6 +141,10 @@ fn add_internal_record_formats(partition: &str, batch: &Bytes, used: &mut BTreeS
     for record in records::records(batch, 64 << 20).expect("records") {
         let record = record.expect("a record");
         match (record.key, record.value) {
+            // A position has no version: it is a protobuf message under its task's id.
+            (_, Some(value)) if topic == "__leat_connectors" => {
+                used.extend(fields(&value).iter().map(|(field, _)| format!("{topic} {field}")));
+            }
             (Some(key), Some(value)) => {
                 used.insert(format!("{topic} {} {}", u16_at(&key, 0), u16_at(&value, 0)));
             }

@@ -8,7 +8,10 @@ use leat_tests::wait::wait_until_async;
 
 use super::archive::{self, Transcript};
 use super::contents::{self, Endpoints};
-use super::{formats, level3, level4, snapshots, standalone, start, stop, three_brokers};
+use super::level4::Level4;
+use super::level5::Level5;
+use super::workload::{EAGER_SETTINGS, LAZY_SETTINGS, Workload, back_up};
+use super::{formats, level3, snapshots, standalone, start, stop, three_brokers};
 use crate::features::levels;
 use crate::harness::{Cluster, Process};
 
@@ -23,16 +26,25 @@ const RELEASE_ENV: &str = "LEAT_TEST_RELEASE";
 #[ignore = "regenerates tests/released: `just keep`"]
 async fn make() {
     let release = env::var(RELEASE_ENV).expect("the release's name");
-    let mut used_formats = archive_standalone(&release).await;
-    used_formats.extend(archive_three(&release).await);
+    keep(&release, "alone", archive_standalone).await;
+    keep(&release, "three", archive_three).await;
     let level = max_feature_level();
     if level >= 3 {
-        used_formats.extend(archive_level3(&release).await);
+        keep(&release, "level3", archive_level3).await;
     }
     if level >= 4 {
-        used_formats.extend(archive_level4(&release).await);
+        keep(&release, Level4::NAME, archive_workload::<Level4>).await;
     }
-    archive::add_formats(&release, &used_formats);
+    if level >= 5 {
+        keep(&release, Level5::NAME, archive_workload::<Level5>).await;
+    }
+}
+
+/// Creates an archive unless its transcript exists, so that a failed run can be continued.
+async fn keep(release: &str, name: &str, create: impl AsyncFn(&str) -> BTreeSet<String>) {
+    if !archive::file(release, name).with_extension("txt").exists() {
+        archive::add_formats(release, &create(release).await);
+    }
 }
 
 async fn archive_standalone(release: &str) -> BTreeSet<String> {
@@ -66,13 +78,13 @@ async fn archive_level3(release: &str) -> BTreeSet<String> {
     let directory = tempfile::tempdir().expect("a directory");
     let (data, endpoints) = (directory.path().join("data"), Endpoints::allocate());
     level3::fill_credentials(&data).await;
-    let broker = start(&data, &endpoints, &level3::SETTINGS);
+    let broker = level3::start(&data, &endpoints);
     level3::fill(&endpoints).await;
     read_when_stable(async || level3::read(&endpoints).await).await;
     stop(broker, &data);
     archive::pack(slice::from_ref(&data), release, "level3");
     let archived_formats = formats::used_formats(&data);
-    let broker = start(&data, &endpoints, &level3::SETTINGS);
+    let broker = level3::start(&data, &endpoints);
     let contents = read_when_stable(async || level3::read(&endpoints).await).await;
     let statements = level3::follow_up_sql();
     endpoints.execute(&statements).await;
@@ -82,31 +94,34 @@ async fn archive_level3(release: &str) -> BTreeSet<String> {
     &archived_formats | &formats::used_formats(&data)
 }
 
-async fn archive_level4(release: &str) -> BTreeSet<String> {
+async fn archive_workload<W: Workload>(release: &str) -> BTreeSet<String> {
     let (directory, endpoints) = (tempfile::tempdir().expect("a directory"), Endpoints::allocate());
     let [data, store] = ["data", "store"].map(|name| directory.path().join(name));
+    let workload = W::default();
     fs::create_dir(&store).expect("a directory");
-    let broker = level4::start(directory.path(), &endpoints, &level4::EAGER_SETTINGS);
-    level4::fill(directory.path(), &endpoints).await;
+    let broker = workload.start(directory.path(), &endpoints, &EAGER_SETTINGS);
+    workload.fill(directory.path(), &endpoints).await;
     read_when_stable(async || contents::read(&endpoints).await).await;
     stop(broker, &data);
 
-    let broker = level4::start(directory.path(), &endpoints, &level4::LAZY_SETTINGS);
-    level4::fill_after_snapshots(&endpoints).await;
+    let broker = workload.start(directory.path(), &endpoints, &LAZY_SETTINGS);
+    workload.fill_after_snapshots(&endpoints).await;
     // Reading before the kill shows that no replay adds or loses a record.
-    let contents = read_when_stable(async || level4::read(&endpoints).await).await;
-    level4::back_up(&endpoints);
+    let contents = read_when_stable(async || workload.read(&endpoints).await).await;
+    back_up(&endpoints);
     broker.kill();
-    archive::pack(&[data.clone(), store.clone()], release, "level4");
-    fs::write(archive::plans_file(release), archive::plan_lines(&data)).expect("the plans");
+    archive::pack(&[data.clone(), store.clone()], release, W::NAME);
+    fs::write(archive::file(release, W::PLANS_FILE), archive::plan_lines(&data)).expect("the plans");
     snapshots::assert_mid_state(&data);
     let archived_formats = &formats::used_formats(&data) | &formats::used_store_formats(&store);
 
-    let broker = level4::start(directory.path(), &endpoints, &level4::EAGER_SETTINGS);
-    let statements = level4::follow_up_sql();
+    let workload = W::default();
+    let broker = workload.start(directory.path(), &endpoints, &EAGER_SETTINGS);
+    workload.resume_connectors(&endpoints).await;
+    let statements = W::follow_up_sql();
     endpoints.execute(&statements).await;
-    let results = read_when_stable(async || level4::results(&endpoints).await).await;
-    Transcript { contents, statements, results }.save(release, "level4");
+    let results = read_when_stable(async || workload.results(&endpoints).await).await;
+    Transcript { contents, statements, results }.save(release, W::NAME);
     stop(broker, &data);
     &archived_formats | &formats::used_formats(&data)
 }

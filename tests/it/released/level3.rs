@@ -22,7 +22,7 @@ use crate::harness::{Member, Process, Target};
 
 /// The timeouts are long enough that neither members nor tokens expire, whenever a test opens the
 /// directory.
-pub(super) const SETTINGS: [&str; 11] = [
+const SETTINGS: [&str; 11] = [
     "offsets.topic.num.partitions=2",
     "leat.pipeline.base.bytes=4096",
     "log.retention.ms=-1",
@@ -35,6 +35,9 @@ pub(super) const SETTINGS: [&str; 11] = [
     "group.share.session.timeout.ms=1800000",
     "group.streams.session.timeout.ms=1800000",
 ];
+
+/// `AccessControlChanged`, as `formats.txt` names it.
+const ACCESS_CONTROL_RECORD: &str = "__cluster_metadata 84 ";
 
 const JOBS: &str = "jobs";
 const SHARE_GROUP: &str = "workers";
@@ -71,6 +74,14 @@ fn orders(rows: std::ops::Range<i64>) -> String {
 fn start_with_sasl(data: &Path, extra_settings: &[&str]) -> Process {
     let sasl_settings = ["listeners=SASL_PLAINTEXT://127.0.0.1:0", "connection.failed.authentication.delay.ms=0"];
     Process::start(data, "127.0.0.1:0", &[&SETTINGS[..], &sasl_settings, extra_settings].concat())
+}
+
+/// Starts the broker without authentication. From feature level 5, the cluster remembers that it
+/// had authentication, and must be opened on purpose.
+pub(super) fn start(data: &Path, endpoints: &Endpoints) -> Process {
+    let is_secured = super::formats::used_formats(data).iter().any(|it| it.starts_with(ACCESS_CONTROL_RECORD));
+    let settings = SETTINGS.into_iter().chain(is_secured.then_some("leat.security.downgrade=true"));
+    super::start(data, endpoints, &Vec::from_iter(settings))
 }
 
 async fn authenticate(broker: &Process, login: Login) -> Result<Admin, Error> {

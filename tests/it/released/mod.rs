@@ -9,6 +9,8 @@
 //! standalone, three_brokers   the workloads that produced the archived directories
 //! level3      the workload for feature levels 2 and 3, and how it is read
 //! level4      the same for level 4: graphs, schemas, a tiered topic and a restore point
+//! level5      the same for level 5: patterns, materialized views, functions and a webhook
+//! workload, rounds   what these two share: their tests, and the rows of their sources
 //! snapshots   whether the archived pipelines have both snapshots and entries to replay
 //! rules       pipelines that keep their results at the current feature level
 //! cluster_api the released types of the client's cluster operations
@@ -24,21 +26,26 @@ mod formats;
 mod generate;
 mod level3;
 mod level4;
+mod level5;
+mod rounds;
 mod rules;
 mod snapshots;
 mod standalone;
 mod three_brokers;
 mod upgrade;
+mod workload;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
 
-use leat_tests::wait::{wait_until, wait_until_async};
+use leat_tests::wait::wait_until_async;
 
 use self::archive::Transcript;
 use self::contents::Endpoints;
-use self::formats::{used_formats, used_store_formats};
+use self::formats::used_formats;
+use self::level4::Level4;
+use self::level5::Level5;
+use self::workload::{check_killed, check_restore_point};
 use crate::harness::{Cluster, Process, log_of, skip_unless_leat};
 
 /// Declares a module for each release, with the tests of its archives.
@@ -66,8 +73,12 @@ macro_rules! releases {
         releases!(@test $release, level_3_data_is_preserved, check_level3);
     };
     (@level4 $release:ident) => {
-        releases!(@test $release, killed_graphs_schemas_and_tiered_topics_continue, check_level4);
-        releases!(@test $release, restore_point_is_restored_and_continues, check_restore_point);
+        releases!(@test $release, killed_graphs_schemas_and_tiered_topics_continue, check_killed::<Level4>);
+        releases!(@test $release, restore_point_is_restored_and_continues, check_restore_point::<Level4>);
+    };
+    (@level5 $release:ident) => {
+        releases!(@test $release, killed_patterns_views_and_connectors_continue, check_killed::<Level5>);
+        releases!(@test $release, restored_patterns_views_and_connectors_continue, check_restore_point::<Level5>);
     };
     (@test $release:ident, $name:ident, $check:path) => {
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,6 +94,7 @@ releases! {
     b63ded3: alone, three;
     b81221a: alone, three, level3;
     be43a59: alone, three, level3, level4;
+    b78a4722: alone, three, level3, level4, level5;
 }
 
 /// Nothing expires during a test, however old the archive is, and a shutdown has time to sync
@@ -175,7 +187,7 @@ async fn check_level3(release: &str) {
     let (transcript, directory) = (Transcript::of(release, "level3"), archive::unpack(release, "level3"));
     let (data, endpoints) = (directory.path().join("data"), Endpoints::allocate());
     level3::check_credentials(&data).await;
-    let start = || start(&data, &endpoints, &level3::SETTINGS);
+    let start = || level3::start(&data, &endpoints);
     let (read, results) = (async || level3::read(&endpoints).await, async || contents::results(&endpoints).await);
     let broker = start();
     expect("contents", &transcript.contents, read).await;
@@ -189,46 +201,4 @@ async fn check_level3(release: &str) {
     expect_formats(release, &used_formats(&data));
     let _broker = start();
     expect("results after a stop", &transcript.results, results).await;
-}
-
-async fn check_level4(release: &str) {
-    let (transcript, directory) = (Transcript::of(release, "level4"), archive::unpack(release, "level4"));
-    let (directory, endpoints) = (directory.path(), Endpoints::allocate());
-    let data = directory.join("data");
-    // tests/sql/tests/released_graphs checks that these plans have every kind of operator.
-    assert!(archive::plan_lines(&data) == fs::read_to_string(archive::plans_file(release)).expect("plans"));
-    snapshots::assert_mid_state(&data);
-    let local_start_offset = level4::local_start_offset(directory);
-    assert!(local_start_offset > 0, "no record is only in the store");
-
-    let (read, results) = (async || level4::read(&endpoints).await, async || level4::results(&endpoints).await);
-    let broker = level4::start(directory, &endpoints, &level4::LAZY_SETTINGS);
-    expect("contents", &transcript.contents, read).await;
-    broker.kill();
-    let broker = level4::start(directory, &endpoints, &level4::EAGER_SETTINGS);
-    expect("contents after a kill", &transcript.contents, read).await;
-    endpoints.execute(&transcript.statements).await;
-    expect("results", &transcript.results, results).await;
-    wait_until("this build has uploaded a chunk", || level4::local_start_offset(directory) > local_start_offset);
-    stop(broker, &data);
-
-    let broker = level4::start(directory, &endpoints, &level4::LAZY_SETTINGS);
-    level4::back_up(&endpoints);
-    expect("results after a stop", &transcript.results, results).await;
-    stop(broker, &data);
-    expect_formats(release, &(&used_formats(&data) | &used_store_formats(&directory.join("store"))));
-}
-
-async fn check_restore_point(release: &str) {
-    let (transcript, directory) = (Transcript::of(release, "level4"), archive::unpack(release, "level4"));
-    let (directory, endpoints) = (directory.path(), Endpoints::allocate());
-    let data = directory.join("data");
-    level4::restore(directory);
-    let broker = level4::start(directory, &endpoints, &level4::LAZY_SETTINGS);
-    // The first line has the cluster id, which is new.
-    expect("contents", &transcript.contents[1..], async || level4::read(&endpoints).await.split_off(1)).await;
-    endpoints.execute(&transcript.statements).await;
-    expect("results", &transcript.results, async || level4::results(&endpoints).await).await;
-    stop(broker, &data);
-    expect_formats(release, &used_formats(&data));
 }

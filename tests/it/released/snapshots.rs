@@ -9,26 +9,38 @@ use serde_json::Value as Json;
 
 use super::formats::{self, BATCH_BODY_OFFSET};
 
+const STATEFUL_KINDS: [&str; 9] =
+    ["Normalize", "Materialize", "Join", "Rank", "Over", "Analytic", "Changelog", "MatchRecognize", "TemporalFilter"];
+
+/// The store's tables of a node have consecutive numbers. This one of a pattern has its partial
+/// matches.
+const TABLES_PER_SLOT: u32 = 256;
+const PATTERN_KEYS_TABLE: u32 = 1;
+
 /// Asserts that every stage has a snapshot with records after it, and that the snapshots have
 /// entries of every operator that uses the state store.
 pub(super) fn assert_mid_state(data: &Path) {
-    let mut slots: BTreeMap<String, BTreeSet<u32>> = BTreeMap::new();
+    let mut tables: BTreeMap<String, BTreeSet<u32>> = BTreeMap::new();
     for partition in formats::entries(data).iter().filter(|entry| entry.is_dir()) {
         let states = latest_states(partition);
         if let Some((output, _)) = formats::file_name(partition).split_once("-partials") {
             assert!(!states.is_empty(), "{} has no snapshot", partition.display());
-            slots.entry(output.to_owned()).or_default().extend(states.into_iter().flat_map(stored_slots));
+            tables.entry(output.to_owned()).or_default().extend(states.into_iter().flat_map(stored_tables));
         }
     }
     for (name, plan) in formats::stored_plans(data) {
         let plan: Json = serde_json::from_slice(&plan[1..]).expect("a plan");
         let kinds = plan["nodes"].as_array().expect("nodes").iter().map(|node| &node["kind"]);
         let output = kinds.clone().find_map(|kind| kind["Sink"]["output"]["topic"].as_str()).expect("a sink");
-        let slots = slots.get(&name).or(slots.get(output));
+        let tables = tables.get(&name).or(tables.get(output));
         for (slot, kind) in (0..).zip(kinds.filter(|kind| kind["Calc"].is_null())) {
-            let uses_store = kind["Aggregate"]["phase"] == "Final"
-                || ["Normalize", "Materialize", "Join", "Rank", "Over"].iter().any(|name| kind[name].is_object());
-            assert!(!uses_store || slots.is_some_and(|it| it.contains(&slot)), "{name} has no state of {kind}");
+            let uses_store =
+                kind["Aggregate"]["phase"] == "Final" || STATEFUL_KINDS.iter().any(|name| kind[name].is_object());
+            let is_state = |table: &u32| {
+                table / TABLES_PER_SLOT == slot
+                    && (kind["MatchRecognize"].is_null() || table % TABLES_PER_SLOT == PATTERN_KEYS_TABLE)
+            };
+            assert!(!uses_store || tables.is_some_and(|it| it.iter().any(is_state)), "{name} has no state of {kind}");
         }
     }
 }
@@ -40,7 +52,7 @@ fn latest_states(partition: &Path) -> Vec<Bytes> {
         end_offset = header.next_offset();
         let mut body = batch.slice(BATCH_BODY_OFFSET..);
         match (header.is_control() && header.records_count == 0).then(|| body.get_u8()) {
-            Some(5) if [1, 3, 5].contains(&body[8]) => drop(started.insert(body.get_u64())),
+            Some(5) if [1, 3, 5, 9].contains(&body[8]) => drop(started.insert(body.get_u64())),
             Some(6) => {
                 let (stage, _entry, next_offset) = ((body.get_u64(), body.get_u8()), body.get_u64(), body.get_i64());
                 assert_eq!((body.get_u32(), body.get_u32()), (0, 1), "a snapshot has several parts");
@@ -58,11 +70,11 @@ fn latest_states(partition: &Path) -> Vec<Bytes> {
     latest.into_values().map(|(_, state)| state).collect()
 }
 
-/// The slots of the nodes that have entries in a snapshot; see docs/internals/graph-formats.md.
-fn stored_slots(mut state: Bytes) -> BTreeSet<u32> {
-    let mut slots = BTreeSet::new();
+/// The tables that have entries in a snapshot; see docs/internals/graph-formats.md.
+fn stored_tables(mut state: Bytes) -> BTreeSet<u32> {
+    let mut tables = BTreeSet::new();
     if state.get_u8() != 6 {
-        return slots;
+        return tables;
     }
     let length = |state: &mut Bytes| match state.get_u8() {
         0xff => state.get_u32() as usize,
@@ -74,7 +86,7 @@ fn stored_slots(mut state: Bytes) -> BTreeSet<u32> {
     while let Ok(kind) = state.try_get_u8() {
         match kind {
             0 => drop(length(&mut state)),
-            2 => drop(slots.insert(state.get_u32() / 256)),
+            2 => drop(tables.insert(state.get_u32())),
             _ => {}
         }
         for _ in 0..if kind == 0 { 2 } else { 3 } {
@@ -82,5 +94,5 @@ fn stored_slots(mut state: Bytes) -> BTreeSet<u32> {
             state.advance(len);
         }
     }
-    slots
+    tables
 }

@@ -18,6 +18,9 @@ SQL = re.compile(
 # The blocks of these pages are independent. Any other page is one script.
 REFERENCE_PAGES = ("docs/sql", "docs/time.md")
 
+# The statements of these pages connect to other systems. The archives of a release test its connectors.
+CONNECTOR_PAGES = "docs/connectors/"
+
 # The reference declares these sources once, for all its blocks.
 SHARED_SOURCES = ("page_views", "orders")
 
@@ -39,7 +42,7 @@ def scripts(commit: str) -> Iterator[tuple[str, str]]:
     """The origin and the text of each script."""
     paths = git("ls-tree", "-r", "--name-only", commit).splitlines()
     for path in paths:
-        if not re.fullmatch(r"README\.md|(docs|examples)/.*\.md", path):
+        if not re.fullmatch(r"README\.md|(docs|examples)/.*\.md", path) or path.startswith(CONNECTOR_PAGES):
             continue
         page, parts = git("show", f"{commit}:{path}"), []
         for match in SQL.finditer(page):
@@ -69,6 +72,9 @@ def setup(script: str, reference: str) -> Iterator[str]:
         if f"FROM {name}" in script:
             yield f"CREATE STREAM loaded ({columns}) WITH (kafka_topic='{name}');"
             yield f"INSERT INTO loaded VALUES ({row});"
+    if "PAUSE days;" in script and "CREATE" not in script:
+        yield declaration("page_views", reference) or ""
+        yield "CREATE TABLE days AS SELECT pageid, COUNT(*) AS n FROM page_views GROUP BY pageid;"
     if match := re.search(r"AT LEAST OFFSET 0:(\d+)", script):
         yield f"INSERT INTO page_views (viewtime) VALUES {','.join(['(1)'] * (int(match[1]) + 1))};"
 
