@@ -49,10 +49,13 @@ def create_certificates(directory: Path, user: str | None = None) -> None:
 
 class Postgres:
     """A server with logical decoding. The superuser `postgres` is trusted; `leat`, also a superuser, and all
-    other roles authenticate with SCRAM. `LEAT_TEST_POSTGRES` selects the version, such as 14 or 17.4."""
+    other roles authenticate with SCRAM. `LEAT_TEST_POSTGRES` selects the version, such as 14 or 17.4.
+    With `copy_of`, the server continues from a copy of that data directory, in its version."""
 
-    def __init__(self, stack: ExitStack, settings: Mapping[str, object] | None = None, standby_of: "Postgres | None" = None) -> None:
-        release = os.environ.get("LEAT_TEST_POSTGRES") or "18"
+    def __init__(
+        self, stack: ExitStack, settings: Mapping[str, object] | None = None, standby_of: "Postgres | None" = None, copy_of: Path | None = None,
+    ) -> None:
+        release = (copy_of / "PG_VERSION").read_text().strip() if copy_of else os.environ.get("LEAT_TEST_POSTGRES") or "18"
         self.version = int(release.split(".")[0])
         self.bin, self.port = install("postgresql", release), free_port()
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="leat-postgres-", dir="/tmp")))
@@ -61,6 +64,10 @@ class Postgres:
             shutil.chown(self.directory, POSTGRES_USER)
         if standby_of:
             self.run("pg_basebackup", "-D", self.data, "-d", standby_of.dsn(), "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
+        elif copy_of:
+            shutil.copytree(copy_of, self.data).chmod(0o700)
+            if POSTGRES_USER:
+                subprocess.run(["chown", "-R", POSTGRES_USER, self.data], check=True)
         else:
             self.run("initdb", "-D", self.data, "--no-sync", "--auth=trust", "--username=postgres", "--encoding=UTF8", "--locale=C")
             methods = {"postgres": "trust", "all": "scram-sha-256"}
@@ -71,7 +78,7 @@ class Postgres:
             file.writelines(f"{key} = '{value}'\n" for key, value in {**defaults, "timezone": "UTC", **(settings or {})}.items())
         stack.callback(self.stop, "immediate")
         self.start()
-        if not standby_of:
+        if not standby_of and not copy_of:
             Database(self).execute(f"CREATE ROLE leat LOGIN SUPERUSER PASSWORD '{PASSWORD}'")
 
     def run(self, program: str, *words: object) -> str:
