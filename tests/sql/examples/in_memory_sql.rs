@@ -50,7 +50,7 @@ fn handle(harness: &mut Harness, request: &Json) -> Result<Json, String> {
     harness.notices.clear();
     let (mut last_columns, mut all_rows) = (Vec::new(), Vec::new());
     for result in harness.run(text("sql"))? {
-        if let StatementResult::Rows { columns, rows } = result {
+        if let StatementResult::Rows { columns, rows, .. } = result {
             last_columns = columns;
             all_rows.extend(rows);
         }

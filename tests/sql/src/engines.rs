@@ -292,7 +292,7 @@ fn a_lowered_query_returns_the_rows_of_its_linear_plan() {
             harness.run(&format!("SET 'rules'='2'; {SOURCES}")).unwrap();
             (0..5).for_each(|index| update_tables(&mut harness, index).unwrap());
             harness.produce_all("in", input(&mut Schedule(1), 1)).unwrap();
-            let Some(StatementResult::Rows { columns, mut rows }) = harness.run(query).expect(query).pop() else {
+            let Some(StatementResult::Rows { columns, mut rows, .. }) = harness.run(query).expect(query).pop() else {
                 panic!("{query}")
             };
             rows.sort_by_key(|row| format!("{row:?}"));

@@ -40,8 +40,7 @@ impl Harness {
         let encoder = query.encoder();
         let rows = changes.iter().flat_map(|(weight, row)| (0..*weight).map(|_| encoder.to_json(row)));
         let limit = query.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
-        let columns = query.columns.iter().map(|(name, _)| name.clone()).collect();
-        Ok(StatementResult::Rows { columns, rows: rows.take(limit).collect() })
+        Ok(StatementResult::rows(encoder.columns.clone(), rows.take(limit).collect()))
     }
 
     /// Fails at the first row that a query has dropped, or counts the rejected ones in a notice.

@@ -8,7 +8,7 @@ use leat_pipeline::operator::{Backend, Pipeline};
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::{Graph, Limits};
 use leat_planner::compile::{
-    Action, Catalog, Compiled, Definition, ENGINE_SETTING, MATERIALIZED_SETTING, NewRecord, Session,
+    Action, Catalog, Compiled, Definition, ENGINE_SETTING, MATERIALIZED_SETTING, NewRecord, ResultType, Session,
 };
 use leat_planner::{optimize, sql};
 use leat_protocol::Uuid;
@@ -34,9 +34,21 @@ pub enum StatementResult {
     Rows {
         /// The names of the columns.
         columns: Vec<String>,
+        /// Their types.
+        types: Vec<ResultType>,
         /// A value for each column.
         rows: Vec<Vec<Json>>,
     },
+}
+
+impl StatementResult {
+    pub(crate) fn rows(
+        columns: impl IntoIterator<Item = (String, ResultType)>,
+        rows: Vec<Vec<Json>>,
+    ) -> StatementResult {
+        let (columns, types) = columns.into_iter().unzip();
+        StatementResult::Rows { columns, types, rows }
+    }
 }
 
 /// An in-memory SQL engine with its streams, tables, pipelines and topics.
@@ -105,6 +117,11 @@ impl Harness {
         self.last_id += 1;
         let id = Uuid::from_u128(u128::from(self.last_id));
         self.topics.entry(name.to_owned()).or_insert_with(|| Topic::new(id, partitions));
+    }
+
+    /// The names of all topics, sorted.
+    pub fn topic_names(&self) -> impl Iterator<Item = &str> {
+        self.topics.keys().map(String::as_str)
     }
 
     /// The records of a topic, in arrival order.
@@ -207,10 +224,7 @@ impl Harness {
             }
             Action::Row { columns, values } => {
                 let row = columns.iter().zip(&values).map(|((_, column), value)| column.to_json(value, None)).collect();
-                return Ok(StatementResult::Rows {
-                    columns: columns.into_iter().map(|(name, _)| name).collect(),
-                    rows: vec![row],
-                });
+                return Ok(StatementResult::rows(columns, vec![row]));
             }
             Action::Terminate(name) => {
                 self.running.retain(|running| name.as_ref().is_some_and(|name| running.pipeline.name != *name));

@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod case_file;
 mod graph_query;
 mod harness;
 mod registry;

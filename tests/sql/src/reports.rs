@@ -3,6 +3,7 @@
 use leat_plan::Stage;
 use leat_plan::graph::Layout;
 use leat_planner::compile::operator_rows;
+use leat_values::logical::LogicalType;
 use leat_values::value::Value;
 use serde_json::json;
 
@@ -12,7 +13,8 @@ impl Harness {
     pub(crate) fn show_pipelines(&self) -> StatementResult {
         let pipelines = self.running.iter().map(|running| &running.pipeline);
         let rows = pipelines.map(|it| vec![json!(it.name), json!("runs"), json!(it.plan.output().topic)]).collect();
-        StatementResult::Rows { columns: ["pipeline", "state", "writes"].map(str::to_owned).into(), rows }
+        let columns = ["pipeline", "state", "writes"].map(|name| (name.to_owned(), LogicalType::String.into()));
+        StatementResult::rows(columns, rows)
     }
 
     /// The rows of a pipeline's operators table; none unless it runs a graph.

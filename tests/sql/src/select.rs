@@ -7,6 +7,7 @@ use leat_operators::key_rejection;
 use leat_plan::graph::FatalRows;
 use leat_plan::{Field, Plan};
 use leat_planner::compile::{Action, OPERATORS_SUFFIX, Pull, ResultColumn, ResultPosition};
+use leat_values::logical::LogicalType;
 use leat_values::value::Value;
 use serde_json::Value as Json;
 
@@ -71,7 +72,8 @@ impl Harness {
         };
         let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
         let rows = self.records(QUERY_RESULTS_TOPIC).iter().filter_map(to_row).take(limit).collect();
-        Ok(StatementResult::Rows { columns: columns.iter().map(|column| column.name.clone()).collect(), rows })
+        let columns = columns.iter().map(|it| (it.name.clone(), LogicalType::from(&it.data_type).into()));
+        Ok(StatementResult::rows(columns, rows))
     }
 
     /// Serves a pull query from the latest records of a table.
@@ -87,7 +89,7 @@ impl Harness {
             }
             None => self.table_rows(pull, limit)?,
         };
-        Ok(StatementResult::Rows { columns: pull.columns.iter().map(|field| field.name.clone()).collect(), rows })
+        Ok(StatementResult::rows(pull.encoder().columns, rows))
     }
 
     fn table_rows(&mut self, pull: &Pull, limit: usize) -> Result<Vec<Vec<Json>>, String> {
