@@ -1,4 +1,4 @@
-//! Seeded records for the sources of tests/it/released/level4.sql. They are out of order, and some
+//! Seeded records for the sources of tests/it/released/*.sql. They are out of order, and some
 //! are late, unreadable, deletions, or have nulls.
 
 use leat_protocol::records::{Builder, Compression};
@@ -32,6 +32,12 @@ pub(crate) fn batch(topic: &str, shape: Shape, start_ms: i64, random: &mut Rando
             ("changes", 1..15) => Some(format!(r#"{{"op":"d","before":{}}}"#, image(v))),
             ("changes", 15..25) => Some(format!(r#"{{"op":"u","before":{},"after":{}}}"#, image(v), image(v + 1))),
             ("changes", _) => Some(format!(r#"{{"op":"c","after":{}}}"#, image(v))),
+            ("events", kind) => {
+                let (op, side) = if kind < 12 { ("d", "before") } else { ("u", "after") };
+                // Some events are behind those of the previous batch, as after a connector's restart.
+                let source = format!(r#"{{"connector":"postgresql","lsn":{}}}"#, start_ms + i64::from(v) * 100);
+                Some(format!(r#"{{"op":"{op}","{side}":{},"source":{source}}}"#, image(v)))
+            }
             (_, 1) => Some("{}".to_owned()),
             (_, 2) | ("prices" | "shops", 3..10) => None,
             _ => Some(format!(r#"{{"v":{v},"note":"n{note}{note_padding}"}}"#)),

@@ -6,21 +6,26 @@
 //! run         applies them, and hashes emissions and snapshots
 //! hash        the hash function and the random generator
 //! operators   the kinds of operators that the plans must have
+//! cases       the types and results that a release gave for the SQL cases
 //! ```
 //! The hashes in `tests/released` depend on the first three, so their behaviour must not change.
 
+mod cases;
 mod hash;
 mod input;
 mod operators;
 mod run;
+
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use leat_plan::graph::Graph;
 use leat_planner::optimize;
 
 use self::input::Shape;
 
-const PLANS: &str = include_str!("../../../released/be43a59/plans.txt");
-const HASHES: &str = include_str!("../../../released/be43a59/hashes.txt");
+/// The releases that store graphs, with their feature levels.
+const RELEASES: [(&str, u8); 2] = [("be43a59", 4), ("b78a4722", 5)];
 
 const EXPLANATION: &str = "Do not update the hashes: they are those of a release. After an upgrade, a stage replays \
     its log from a snapshot, and its targets drop the emissions that they already have by sequence number. If this \
@@ -28,39 +33,89 @@ const EXPLANATION: &str = "Do not update the hashes: they are those of a release
     different releases also compare their snapshots by checksum. Keep the behaviour of stored plans, and give the new \
     behaviour a new plan version (docs/internals/graphs.md).";
 
+/// The words of a line of `hashes.txt` before its result.
+const INPUT_WORDS: usize = 6;
+
+fn directory(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../released").join(release)
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// The names of a directory's entries, sorted.
+fn file_names(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("an entry"));
+    let mut names = Vec::from_iter(entries.map(|entry| entry.file_name().into_string().expect("a name")));
+    names.sort();
+    names
+}
+
 /// The name and the stored form of each plan.
-fn stored_plans() -> impl Iterator<Item = (&'static str, Vec<u8>)> {
-    PLANS.lines().map(|line| {
+fn stored_plans(release: &str) -> Vec<(String, Vec<u8>)> {
+    let files = file_names(&directory(release)).into_iter().filter(|name| name.ends_with("plans.txt"));
+    let text: String = files.map(|name| read(&directory(release).join(name))).collect();
+    let plans = text.lines().map(|line| {
         let (name, plan) = line.split_once(' ').expect("a name");
         let (version, json) = plan.split_once(' ').expect("a version");
-        (name, [&[version.parse::<u8>().expect("a version")], json.as_bytes()].concat())
-    })
+        (name.to_owned(), [&[version.parse::<u8>().expect("a version")], json.as_bytes()].concat())
+    });
+    plans.collect()
 }
 
-fn graph(name: &str) -> Graph {
-    let (_, stored) = stored_plans().find(|(other, _)| *other == name).unwrap_or_else(|| panic!("no plan {name}"));
-    optimize::decode(&stored).expect("a plan that this build reads")
+fn decode(stored: &[u8]) -> Graph {
+    optimize::decode(stored).expect("a plan that this build reads")
 }
 
-/// The plan's name, the input, and the release's result of each case.
-fn cases() -> impl Iterator<Item = (&'static str, Shape, String)> {
-    HASHES.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let [partitions, rows, keys, key_bytes, note_bytes] =
-            [1, 2, 3, 4, 5].map(|at| words[at].parse().expect("a number"));
-        (words[0], Shape { partitions, rows, keys, key_bytes, note_bytes }, words[6..].join(" "))
-    })
+fn hashes_file(release: &str) -> PathBuf {
+    directory(release).join("hashes.txt")
+}
+
+/// The plan, the input and the release's result in a line of `hashes.txt`, unless it is a comment.
+fn parse_case(release: &str, line: &str) -> Option<(Graph, Shape, String)> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let name = *words.first().filter(|word| !word.starts_with('#'))?;
+    let (_, stored) = stored_plans(release).into_iter().find(|(other, _)| other == name).expect(name);
+    let [partitions, rows, keys, key_bytes, note_bytes] =
+        [1, 2, 3, 4, 5].map(|at| words[at].parse().expect("a number"));
+    Some((decode(&stored), Shape { partitions, rows, keys, key_bytes, note_bytes }, words[INPUT_WORDS..].join(" ")))
+}
+
+/// Whether this build is that release, and must record the results that are missing.
+fn is_recording(release: &str) -> bool {
+    std::env::var("LEAT_RECORD_RELEASE").is_ok_and(|name| name == release)
+}
+
+fn record_hashes(release: &str) {
+    let complete = |line: &str| match parse_case(release, line) {
+        Some((graph, shape, result)) if result.is_empty() => {
+            println!("{line}");
+            format!("{line} {:>40}\n", run::run(graph, shape))
+        }
+        _ => format!("{line}\n"),
+    };
+    let lines: String = read(&hashes_file(release)).lines().map(complete).collect();
+    fs::write(hashes_file(release), lines).expect("the hashes");
 }
 
 #[test]
 fn emissions_and_snapshots_are_those_of_the_release() {
-    let differences = cases().filter_map(|(name, shape, expected)| {
-        // Shown if the run panics.
-        println!("{name} {shape:?}");
-        let actual = run::run(graph(name), shape);
-        (actual != expected).then(|| format!("{name} {shape:?}\n  release:    {expected}\n  this build: {actual}\n"))
-    });
-    let differences: String = differences.collect();
+    let mut differences = String::new();
+    for (release, _) in RELEASES {
+        if is_recording(release) {
+            record_hashes(release);
+        }
+        for line in read(&hashes_file(release)).lines() {
+            let Some((graph, shape, expected)) = parse_case(release, line) else { continue };
+            // Shown if the run panics.
+            println!("{release}: {line}");
+            let actual = run::run(graph, shape);
+            if actual != expected {
+                differences += &format!("{release}: {line}\n  this build: {actual}\n");
+            }
+        }
+    }
     assert!(
         differences.is_empty(),
         "emission count, emission hash or snapshot hash differ:\n{differences}\n{EXPLANATION}"
@@ -69,14 +124,21 @@ fn emissions_and_snapshots_are_those_of_the_release() {
 
 #[test]
 fn the_cases_have_every_kind_of_operator() {
-    let missing = operators::missing(&cases().map(|(name, ..)| graph(name)).collect::<Vec<_>>());
-    assert!(missing.is_empty(), "no case has {missing:?}");
+    for (release, level) in RELEASES {
+        let hashes = read(&hashes_file(release));
+        let graphs = hashes.lines().filter_map(|line| parse_case(release, line)).map(|(graph, ..)| graph);
+        let missing = operators::missing(&graphs.collect::<Vec<_>>(), level);
+        assert!(missing.is_empty(), "no case of {release} has {missing:?}");
+    }
 }
 
 #[test]
 fn this_build_stores_the_plans_as_the_release_did() {
-    for (name, stored) in stored_plans() {
-        assert!(optimize::encode(&graph(name)).expect("a stored plan") == stored, "{name} has another stored form");
+    for (release, _) in RELEASES {
+        for (name, stored) in stored_plans(release) {
+            let encoded = optimize::encode(&decode(&stored)).expect("a stored plan");
+            assert!(encoded == stored, "{name} of {release} has another stored form");
+        }
     }
 }
 
@@ -87,8 +149,8 @@ fn the_check_for_feature_level_4_knows_every_released_plan_and_no_later_field() 
         names.add(graph).expect("a stored form");
         leat_planner::compile::level_4::unknown_name(&names)
     };
-    for (name, _) in stored_plans() {
-        assert_eq!(unknown_name(&graph(name)), None, "{name}");
-        assert!(unknown_name(&Graph { reconciles_tables: true, ..graph(name) }).is_some(), "{name}");
+    for (name, stored) in stored_plans("be43a59") {
+        assert_eq!(unknown_name(&decode(&stored)), None, "{name}");
+        assert!(unknown_name(&Graph { reconciles_tables: true, ..decode(&stored) }).is_some(), "{name}");
     }
 }

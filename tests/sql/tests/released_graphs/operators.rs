@@ -1,7 +1,9 @@
 //! The kinds of operators. The lists are exhaustive matches, so a new kind does not compile until it
 //! is either required here, or excepted because the release cannot have stored it.
 
-use leat_plan::graph::{Distribution, Graph, JoinKind, JoinMode, NodeKind, Normalize, Phase, RankFunction, RankMode};
+use leat_plan::graph::{
+    Changelog, Distribution, Graph, JoinKind, JoinMode, NodeKind, Normalize, Phase, RankFunction, RankMode,
+};
 use leat_plan::{Emit, Window};
 
 /// The required patterns that none of the values matches.
@@ -18,14 +20,15 @@ macro_rules! unmatched {
     }};
 }
 
-/// The kinds that none of the graphs has.
-pub(crate) fn missing(graphs: &[Graph]) -> Vec<&'static str> {
+/// The kinds that none of the graphs has, although their feature level does.
+pub(crate) fn missing(graphs: &[Graph], level: u8) -> Vec<&'static str> {
     let kinds = || graphs.iter().flat_map(|graph| &graph.nodes).map(|node| &node.kind);
     let joins = || kinds().filter_map(|kind| if let NodeKind::Join(it) = kind { Some(it) } else { None });
     let ranks = || kinds().filter_map(|kind| if let NodeKind::Rank(it) = kind { Some(it) } else { None });
     let aggregates = || kinds().filter_map(|kind| if let NodeKind::Aggregate(it) = kind { Some(it) } else { None });
     let windows = || aggregates().filter_map(|aggregate| aggregate.window.as_ref());
     [
+        if level >= 5 { missing_of_level_5(kinds()) } else { Vec::new() },
         unmatched!(
             kinds(),
             [
@@ -71,4 +74,17 @@ pub(crate) fn missing(graphs: &[Graph]) -> Vec<&'static str> {
         unmatched!(windows().map(|it| it.emit), [Emit::Changes, Emit::Final, Emit::OnTime]),
     ]
     .concat()
+}
+
+fn missing_of_level_5<'a>(kinds: impl Iterator<Item = &'a NodeKind>) -> Vec<&'static str> {
+    unmatched!(
+        kinds,
+        [
+            NodeKind::MatchRecognize(_), NodeKind::TemporalFilter(_), NodeKind::Values(_), NodeKind::Analytic(_),
+            NodeKind::Changelog(Changelog { counts_copies: false, .. }),
+            NodeKind::Changelog(Changelog { counts_copies: true, .. }),
+            NodeKind::Normalize(Normalize { keeps_upserts: true, .. })
+        ],
+        except _
+    )
 }
