@@ -16,7 +16,7 @@ pub enum CatalogError {
     NameInUse { name: String },
     #[error(
         "{owner} has defined {name} without the permission to create a topic of that name, so it may not be what you \
-         mean: review it with SHOW CREATE, and then drop it without its topic, replace it, or grant that permission"
+         mean: use another name, drop the definition without its topic, or grant that permission"
     )]
     NameTaken { name: String, owner: String },
     #[error("{topic} is an internal topic, which SQL cannot create, write or delete; use another topic")]

@@ -5,7 +5,7 @@
 //! or the topic may come later, so [`crate::shadows`] checks each use of a name too.
 
 use leat_authorizer::can_define_name;
-use leat_metadata::acl::Operation::{Create, Write};
+use leat_metadata::acl::Operation::{Create, Read, Write};
 use leat_metadata::{Image, QUALIFIED_NAMES_LEVEL};
 use leat_plan::ColumnOrigin;
 use leat_planner::compile::{Action, COUNTS_SUFFIX, Definition, DefinitionColumn, JOINED_SUFFIX, OPERATORS_SUFFIX};
@@ -16,6 +16,11 @@ use super::{AuthContext, Catalog, CatalogError, Denial, authorize_change};
 impl AuthContext<'_> {
     pub(crate) fn can_define(self, name: &str) -> bool {
         can_define_name(self.config, self.image, self.client, name)
+    }
+
+    /// Whether the client may declare a topic under its own name: it controls the rows anyway.
+    pub(crate) fn can_read_and_write(self, topic: &str) -> bool {
+        [Read, Write].into_iter().all(|operation| self.require(operation, topic).is_ok())
     }
 }
 
@@ -30,6 +35,7 @@ fn foreign_topic<'a>(auth: AuthContext<'a>, catalog: &Catalog, action: &Action) 
     let definition = new_definition(action)?;
     let old = catalog.definitions.get(&definition.name);
     let is_exempt = |topic: &str| match declaration(action) {
+        Some(_) if definition.topic == topic && auth.can_read_and_write(topic) => true,
         // An inferred stream is only in the catalog of its statement until it is stored.
         Some(_) => old.is_some_and(|old| only_adds_fields(old, definition)) && catalog.find(&definition.name).is_ok(),
         None => old.is_some() || (definition.topic == topic && auth.require(Write, topic).is_ok()),
@@ -45,7 +51,7 @@ fn only_adds_fields(old: &Definition, new: &Definition) -> bool {
         && *old == Definition { columns: old.columns.clone(), ..new.clone() }
 }
 
-fn new_definition(action: &Action) -> Option<&Definition> {
+pub(crate) fn new_definition(action: &Action) -> Option<&Definition> {
     match action {
         Action::Define { definition, already_exists: false, .. }
         | Action::DefineView { definition, already_exists: false, .. }

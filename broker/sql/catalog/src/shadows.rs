@@ -7,7 +7,7 @@ use leat_metadata::acl::Operation::Write;
 use leat_planner::compile::{Action, Definition};
 use leat_planner::sql::{self, Identifier};
 
-use super::names::topics_named;
+use super::names::{new_definition, topics_named};
 use super::{AuthContext, Catalog, CatalogEntry, CatalogError, INFERRED_SETTING, ORPHANED_SETTING, view_topics};
 
 /// A definition with the name of a topic that its owner may neither create nor alter.
@@ -44,6 +44,7 @@ impl CatalogEntry {
         let is_derived = statement.topics.is_some()
             || is_orphaned
             || definition.owns_topic
+            || owner.can_read_and_write(topic)
             || statement.settings.contains_key(INFERRED_SETTING);
         let (name, owner) = (definition.name.clone(), owner.client.principal.to_owned());
         (!(is_in_effect && is_derived)).then(|| Shadow { name, owner, topic: topic.to_owned(), is_in_effect })
@@ -92,6 +93,16 @@ impl Catalog {
         let is_diverted = !name.matches(topic) && entry.owner(auth.config, auth.image).is_some_and(is_reader);
         let shadow = entry.shadow_of(auth.config, auth.image, &entry.statement.name);
         shadow.filter(|_| is_diverted).map_or(Ok(()), |shadow| Err(shadow.into()))
+    }
+
+    /// Fails if another spelling of a new name would remain, and capture statements that mean the new one.
+    pub fn check_spellings(&self, auth: AuthContext<'_>, action: &Action) -> Result<(), CatalogError> {
+        let Some(Definition { name, alias: None, .. }) = new_definition(action) else { return Ok(()) };
+        let is_other_spelling = |other: &str| other != name && other.eq_ignore_ascii_case(name);
+        let mut others =
+            self.visible().filter(|it| is_other_spelling(&it.statement.name) && !auth.is_creator_of(&it.statement));
+        let shadow = others.find_map(|entry| entry.shadow_of(auth.config, auth.image, &entry.statement.name));
+        shadow.map_or(Ok(()), |shadow| Err(shadow.into()))
     }
 
     /// Fails if `CREATE ... IF NOT EXISTS` would continue with other rows than its `text` describes.

@@ -33,6 +33,14 @@ pub(super) async fn run(
     if let Some(table) = dropped.definition().filter(|it| delete_topic && it.owns_topic) {
         check_topic_deletable(server, &current, table)?;
     }
+    if let Some(Definition { topic, .. }) = dropped.definition().filter(|_| delete_topic) {
+        let is_readers_own =
+            |it: &&CatalogEntry| it.definition().is_some_and(|it| it.alias.is_some() && it.topic == *topic);
+        current
+            .all_including_hidden()
+            .filter(is_readers_own)
+            .try_for_each(|it| check_unread(pipelines, &it.statement, false))?;
+    }
     for view in current.dependents(&dropped.statement).into_iter().filter(|it| is_terminated_view(it)) {
         successors.extend(over_its_topic(server, view).map(|record| StatementStored { replaces: true, ..record }));
     }

@@ -323,7 +323,11 @@ fn repeats_view(statement: &Statement, old: &leat_metadata::Statement) -> bool {
 }
 
 /// The statement that a new one continues: the one that it replaces, or that of its savepoint.
-fn predecessor(server: &Server, catalog: &Catalog, kind: &StatementKind) -> Option<leat_metadata::Statement> {
+pub(super) fn predecessor(
+    server: &Server,
+    catalog: &Catalog,
+    kind: &StatementKind,
+) -> Option<leat_metadata::Statement> {
     let (name, start) = match kind {
         StatementKind::CreateAs(create) if create.is_materialized_view => return None,
         StatementKind::CreateAs(create) => (create.or_replace.then_some(&create.name), create.query.start.as_ref()),

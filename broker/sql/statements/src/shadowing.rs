@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use leat_config::Overrides;
 use leat_metadata::ErrorKind;
-use leat_planner::compile::{Action, Aliases, Compiled, Definition};
+use leat_planner::compile::{ALIAS_PREFIX, Action, Aliases, Compiled, Definition};
 use leat_planner::sql::{Identifier, Statement, StatementKind};
 use leat_sql_catalog::CatalogError;
 use leat_sql_catalog::names::{declaration, needs_qualified_name};
@@ -17,7 +17,7 @@ use super::authorization::SqlAuthorizer;
 use super::define::kind_name;
 
 /// Changes the catalog so that the names of a statement mean what its client expects, or fails if they
-/// cannot. Returns a notice for each definition that shadows one of its topics.
+/// cannot. Returns a notice for each name that means something else to another user involved.
 pub(super) fn resolve_names(
     authorizer: &SqlAuthorizer<'_>,
     catalog: &mut Arc<Catalog>,
@@ -36,7 +36,9 @@ pub(super) fn resolve_names(
         StatementKind::Advance { stream, .. } => (vec![stream], Some(stream)),
         kind => (kind.source_names(), kind.insert_target()),
     };
-    let mut notices = Vec::new();
+    let predecessor = super::settings::predecessor(authorizer.server, catalog, &statement.kind);
+    let predecessor = predecessor.filter(|old| authorizer.can_alter(old));
+    let mut notices = predecessor.map_or_else(Vec::new, |old| alias_notices(catalog, &old));
     for written in names {
         while let Some(shadow) = authorizer.with_auth_context(|auth| catalog.shadow(auth, written)) {
             notices.extend(Some(notice(&shadow)).filter(|notice| !notices.contains(notice)));
@@ -127,7 +129,18 @@ pub(super) fn assign_name(
             definition.declared_name()
         ));
     }
-    Ok(())
+    Ok(authorizer.with_auth_context(|auth| catalog.check_spellings(auth, &compiled.action))?)
+}
+
+/// Says what the aliases in a stored statement mean, except for those that the client has too.
+pub(super) fn alias_notices(catalog: &Catalog, stored: &leat_metadata::Statement) -> Vec<String> {
+    let own = Overrides::from_iter(catalog.definitions.aliases.settings_for(&stored.text));
+    let others = stored.settings.iter().filter(|(setting, user)| own.get(*setting) != Some(*user));
+    let notice = |(setting, user): (&String, &String)| {
+        let alias = setting.strip_prefix(ALIAS_PREFIX)?;
+        Some(format!("In the stored statement of {}, {alias} means \"{alias}@{user}\".", stored.name))
+    };
+    others.filter_map(notice).collect()
 }
 
 /// Qualifies a definition by the client's user, and returns the settings of the statements that name it.

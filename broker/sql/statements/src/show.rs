@@ -168,11 +168,7 @@ pub(super) async fn create(catalog: &Catalog, name: &str, out: &EventSender) -> 
     if let Some(dialect) = entry.statement.settings.get(leat_planner::compile::DIALECT_SETTING) {
         out.send(Event::Notice(format!("{name} was created after SET 'dialect' = '{dialect}'."))).await?;
     }
-    for (setting, user) in &entry.statement.settings {
-        if let Some(alias) = setting.strip_prefix(leat_planner::compile::ALIAS_PREFIX) {
-            out.send(Event::Notice(format!("In this statement, {alias} means {alias}@{user}."))).await?;
-        }
-    }
+    out.send_notices(super::shadowing::alias_notices(catalog, &entry.statement)).await?;
     out.send_table(&["statement"], [vec![json!(format!("{};", redact(&entry.statement.text)))]]).await
 }
 

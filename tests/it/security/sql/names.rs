@@ -135,7 +135,11 @@ async fn stored_statements_keep_their_owners_declaration_across_a_restart() {
     expect(&mut fixture.sql("admin"), "ann_total", &[&[json!("a"), json!(3)]]).await;
     let both = "SELECT SUM(amount) FROM (SELECT amount FROM ann_view UNION ALL SELECT amount FROM purchases) t";
     assert_eq!([fixture.value("admin", both).await, fixture.value("ann", both).await], [63, 6]);
-    assert!(fixture.run("admin", "SHOW CREATE VIEW ann_view").await.contains("purchases means purchases@ann"));
+    assert!(fixture.run("admin", "SHOW CREATE VIEW ann_view").await.contains(r#"means "purchases@ann""#));
+    let takeover =
+        "CREATE OR REPLACE TABLE ann_total AS SELECT shop, SUM(amount) AS total FROM `purchases@ann` GROUP BY shop";
+    assert!(fixture.run("admin", takeover).await.contains(r#"means "purchases@ann""#));
+    fixture.assert_refused("admin", "DROP STREAM purchases DELETE TOPIC", "reads purchases@ann").await;
     fixture.run("admin", "DROP STREAM purchases").await;
 }
 
@@ -229,7 +233,7 @@ async fn a_name_that_is_not_the_readers_to_take_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_declaration_from_before_level_6_stays_and_is_reported() {
-    let fixture = Fixture::with_topics(archive::unpack("be43a59", "alone")).await;
+    let fixture = Fixture::with_topics(archive::unpack("b78a4722", "alone")).await;
     let computed = declare("purchases", "shop STRING, amount AS 0", "purchases");
     fixture.assert_refused("ann", &computed, "not authorized to create topic purchases").await;
     let plain = declare("purchases", "shop STRING, amount DOUBLE", "purchases");
@@ -282,8 +286,23 @@ async fn a_hidden_spelling_does_not_capture_a_stored_statement() {
     let fixture = fixture().await;
     fixture.allow(&[acl_for_ann(Describe, "payroll")]).await;
     fixture.run("ann", &declare("`P`", "amount BIGINT", "payroll")).await;
-    fixture.run("admin", &declare("`p`", "amount BIGINT", "purchases")).await;
+    let other_spelling = declare("`p`", "amount BIGINT", "purchases");
+    fixture.assert_refused("admin", &other_spelling, TAKEN).await;
+    fixture.allow(&[acl_for_ann(Create, "P")]).await;
+    fixture.run("admin", &other_spelling).await;
     fixture.assert_refused("bob", "CREATE VIEW v AS SELECT amount FROM P", r#"write "p" in quotes"#).await;
     fixture.run("bob", r#"CREATE VIEW v AS SELECT amount FROM "p""#).await;
     assert_eq!(fixture.value("admin", "SELECT SUM(amount) FROM v").await, 30);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_user_who_reads_and_writes_a_topic_declares_it_for_everyone() {
+    let fixture = fixture().await;
+    fixture.allow(&[acl_for_ann(Write, "purchases"), acl_for_ann(Write, "payroll")]).await;
+    for topic in ["purchases", "payroll"] {
+        fixture.run("ann", &declare(topic, "shop STRING, amount AS 1", topic)).await;
+    }
+    assert_eq!(fixture.value("bob", TOTAL).await, 2);
+    assert_eq!(fixture.value("admin", "SELECT SUM(amount) FROM payroll").await, 1000);
+    fixture.expect_doctor("admin", &[]);
 }

@@ -33,8 +33,8 @@ impl ShadowedTopic {
             key,
             format!("the SQL definition {definition} of {owner} shadows topic {topic}, which its owner may not create: {effect}"),
             format!(
-                "review it with SHOW CREATE STREAM public.\"{definition}\"; then DROP it by that name, take it over with \
-                 CREATE OR REPLACE, or accept it with `leat acl add '{user}' --allow create --topic {topic}`"
+                "review it with SHOW CREATE STREAM public.\"{definition}\"; then DROP it by that name, or accept it with \
+                 `leat acl add '{user}' --allow create --topic {topic}`"
             ),
         )
     }

@@ -180,6 +180,9 @@ impl InferredStream {
         let shared = define(definition.clone());
         if is_taken || cx.authorizer.with_auth_context(|auth| needs_qualified_name(auth, catalog, &shared).is_some()) {
             settings.extend(shadowing::qualify(cx.authorizer, &mut definition));
+            let notice =
+                format!("For you, {} means {} until you drop that.", definition.declared_name(), definition.name);
+            cx.out.send(Event::Notice(notice)).await?;
         }
         let name = &definition.name.clone();
         cx.authorizer.authorize(catalog, &define(definition))?;
