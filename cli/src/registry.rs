@@ -37,6 +37,7 @@ impl RegistryOptions {
             return external(self.registry.as_deref(), self.registry_config.as_deref(), timeout);
         }
         let session = sql_address::open(connection, self.http.as_deref(), "the schema registry").await?;
+        session.wait_until_started(timeout).await?;
         Ok(session.schema_registry().request_timeout(timeout).build()?)
     }
 }

@@ -11,14 +11,8 @@ use crate::terminal::error::{Error, Result};
 const DEFAULT_HTTP_ADDRESS: &str = "127.0.0.1:9644";
 
 /// Opens a session on the given, the default or the first reachable broker's HTTP address.
-/// `service` is what needs it. Waits for a broker that is starting.
+/// `service` is what needs it.
 pub(crate) async fn open<C: Clients>(connection: &Connection<C>, http: Option<&str>, service: &str) -> Result<Sql> {
-    let sql = find(connection, http, service).await?;
-    sql.wait_until_started(connection.request_timeout()).await?;
-    Ok(sql)
-}
-
-async fn find<C: Clients>(connection: &Connection<C>, http: Option<&str>, service: &str) -> Result<Sql> {
     if let Some(address) = http {
         probe::wait_for_port(address, connection.timeout).await;
         return connection.sql(address.to_owned());

@@ -1,6 +1,6 @@
 //! The shell of `leat sql` on a terminal: prompts, completion, progress and cancellation.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 
 use super::leat::HttpBroker;
@@ -78,7 +78,15 @@ fn tab_completes_names_after_any_text() {
 fn a_batch_query_shows_progress_and_ctrl_c_cancels_it() {
     // A broker whose query never gets past its first report.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut shell = open_shell(["--http", &listener.local_addr().unwrap().to_string()]);
+    let mut shell = Terminal::start(&["sql", "--http", &listener.local_addr().unwrap().to_string()]);
+    for mut connection in listener.incoming().map(Result::unwrap) {
+        let lines = BufReader::new(&connection).lines().map(Result::unwrap);
+        if lines.take_while(|line| !line.is_empty()).collect::<String>().starts_with("GET /readyz") {
+            write!(connection, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").unwrap();
+            break;
+        }
+    }
+    shell.wait_until(|screen| screen.ends_with(PROMPT));
     shell.press("SELECT COUNT(*) AS n FROM large;\r");
     let (mut connection, mut request) = (listener.accept().unwrap().0, Vec::new());
     while !request.ends_with(b"\"until_end\":false}") {

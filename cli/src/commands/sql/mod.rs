@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use crate::logging;
 use crate::records::input::text;
-use crate::records::render::{OutputFormat, ParquetOutput, RenderOptions, execute_and_render};
+use crate::records::render::{OutputFormat, ParquetOutput, RenderOptions, connection_error, execute_and_render};
 use crate::session::{self, Connection};
 use crate::sql_address;
 use crate::terminal::error::{Error, Result};
@@ -88,6 +88,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     logging::start("warn", logging::Format::Text)?;
     session::block_on(async {
         let mut sql = sql_address::open(&args.connection, args.http.as_deref(), "SQL").await?.until_end(args.until_end);
+        sql.wait_until_started(args.connection.request_timeout()).await.map_err(connection_error)?;
         sql.set("wait", "10 s");
         args.render_options.configure(&mut sql);
         for (name, value) in &args.settings {

@@ -120,7 +120,7 @@ fn rewind_line() -> Result<()> {
     out.flush()
 }
 
-fn connection_error(error: leat_client::Error) -> Error {
+pub(crate) fn connection_error(error: leat_client::Error) -> Error {
     match error {
         leat_client::Error::Connection { address, reason } => Error::Unavailable(format!(
             "no broker accepts SQL at {address}: {reason}. A broker prints its HTTP address after http="

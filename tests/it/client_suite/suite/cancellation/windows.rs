@@ -14,6 +14,7 @@ use super::{at_every_point, cases, drop_at};
 
 cases! {
     Sql::discover => discover,
+    Sql::wait_until_started => wait_until_started,
     Pipelines::connect => connect,
     Pipelines::connect_to => connect_to,
     Pipelines::create => create,
@@ -67,6 +68,15 @@ async fn discover(bootstrap: String) {
     let config = config(&bootstrap);
     let admin = config.clone().build().await.unwrap();
     let mut sql = at_every_point(async |point| drop_at(point, Sql::discover(&admin, &config)).await).await.unwrap();
+    assert_eq!(sql.rows::<Json>("SELECT 7 AS n;").await.unwrap(), [json!({ "n": 7 })]);
+}
+
+async fn wait_until_started(bootstrap: String) {
+    let config = config(&bootstrap);
+    let mut sql = Sql::discover(&config.clone().build().await.unwrap(), &config).await.unwrap();
+    at_every_point(async |point| drop_at(point, sql.wait_until_started(leat_tests::wait::TIMEOUT)).await)
+        .await
+        .unwrap();
     assert_eq!(sql.rows::<Json>("SELECT 7 AS n;").await.unwrap(), [json!({ "n": 7 })]);
 }
 
