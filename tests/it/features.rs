@@ -100,7 +100,7 @@ fn broker_without_the_clusters_level_gets_the_reason_and_remedy() {
     peer.read_to_end(&mut response).expect("a response, then EOF");
     let response = String::from_utf8_lossy(&response);
     assert!(
-        response.contains("node 7 supports feature levels 9 to 9, the cluster is at 5: start an older"),
+        response.contains("node 7 supports feature levels 9 to 9, the cluster is at 6: start an older"),
         "{response}"
     );
 }

@@ -147,12 +147,13 @@ fn an_import_needs_the_permission_to_write_and_the_binary() {
     if skip_unless_leat("an_import_needs_the_permission_to_write_and_the_binary") {
         return;
     }
-    let (_broker, address, _directory) = start_with_http(&SECURED);
+    let (broker, address, _directory) = start_with_http(&SECURED);
     let [admin, ann] = ["admin", "ann"].map(|user| Api::at(address).with_user(user, user));
     admin.call("PUT", "/v1/users/ann", &json!({ "password": "ann" })).expect("a user");
     admin.post("/v1/topics", &json!({ "name": "files" })).expect("a topic");
     assert_eq!(import(&Api::at(address), "", "a\n1\n")[0]["error_code"], 401);
-    for (operation, code) in [("read", 403), ("write", 501)] {
+    let without_binary = (broker.process_id() == std::process::id()).then_some(501);
+    for (operation, code) in [("read", json!(403)), ("write", json!(without_binary))] {
         admin.post("/v1/acls", &json!({ "acls": [acl(operation, "files")] })).expect("an ACL");
         assert_eq!(import(&ann, "dry_run=true", "a\n1\n")[0]["error_code"], code);
     }

@@ -174,6 +174,9 @@ async fn clients_that_do_not_read_give_up_their_memory() {
     };
     let _clients = Vec::from_iter((0..pick(10, 150)).map(connect));
     wait_until_async("a query is stopped", async || cluster.log(1).contains("was not reading its results")).await;
+    // While 150 equal queries are still computing, the broker may cancel any, also one whose client reads.
+    wait_until_async("at most ten are left", async || Fixture::rows_of(&mut sql, "SHOW QUERIES").await.len() <= 10)
+        .await;
     assert_eq!(Fixture::rows_of(&mut sql, &format!("{query} LIMIT 2")).await.len(), 2);
     assert_within_memory(&cluster);
 }
