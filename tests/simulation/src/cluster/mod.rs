@@ -104,70 +104,49 @@ fn clusters_uphold_all_invariants() {
     assert!(search.failed_seeds.is_empty(), "seeds that violate an invariant: {:?}", search.failed_seeds);
 }
 
+/// Runs a test's seeds. A rare event can be missing from any range of them, so the following ones
+/// run until `has_coverage` holds. `LEAT_SIM_SEED=42` runs one seed and prints its trace.
+fn run_seeds(count: u64, options: impl Fn(u64) -> Options, has_coverage: impl Fn(&Summary) -> bool) {
+    let (required, verbose, mut total) = (seeds(count), env_number("LEAT_SIM_SEED").is_some(), Summary::default());
+    let is_covered = |total: &Summary| !expects_coverage() || has_coverage(total);
+    for seed in required.start..required.end + 19 * count {
+        if seed >= required.end && is_covered(&total) {
+            return eprintln!("{} seeds: {total:?}", seed - required.start);
+        }
+        let result = run(seed, Options { verbose, ..options(seed) });
+        total.add(&result.unwrap_or_else(|violation| panic!("seed {seed}: {violation}")));
+    }
+    assert!(is_covered(&total), "{total:?}");
+}
+
 #[test]
 fn pipeline_output_matches_a_fault_free_run() {
-    let mut total = Summary::default();
-    for seed in seeds(60) {
-        match run(
-            seed,
-            Options { with_pipeline: true, steps: 6000, batches_per_producer: 40, ..options_for_seed(seed) },
-        ) {
-            Ok(summary) => total.add(&summary),
-            Err(violation) => panic!("seed {seed}: {violation}"),
-        }
-    }
-    eprintln!("{total:?}");
-    if tier::is_full() {
-        assert!(
-            total.takeovers > 200 && total.standby_promotions > 50 && total.state_snapshots > 200 && total.ticks > 100,
-            "{total:?}"
-        );
-        assert!(total.results > 2000 && total.late_rows > 200, "{total:?}");
-    }
+    let options =
+        |seed| Options { with_pipeline: true, steps: 6000, batches_per_producer: 40, ..options_for_seed(seed) };
+    run_seeds(60, options, |total| {
+        let has_failovers = total.takeovers > 200 && total.standby_promotions > 50 && total.state_snapshots > 200;
+        has_failovers && total.ticks > 100 && total.results > 2000 && total.late_rows > 200
+    });
 }
 
 #[test]
 fn graph_output_matches_a_fault_free_run() {
-    let mut total = Summary::default();
-    for seed in seeds(30) {
-        let options = Options {
-            with_pipeline: true,
-            with_graph: true,
-            steps: 6000,
-            batches_per_producer: 30,
-            ..options_for_seed(seed)
-        };
-        total.add(&run(seed, options).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")));
-    }
-    eprintln!("{total:?}");
-    if tier::is_full() {
-        assert!(total.takeovers > 100 && total.standby_promotions > 25 && total.state_snapshots > 100, "{total:?}");
-        assert!(total.results > 500, "{total:?}");
-    }
+    let options = |seed| Options {
+        with_pipeline: true,
+        with_graph: true,
+        steps: 6000,
+        batches_per_producer: 30,
+        ..options_for_seed(seed)
+    };
+    run_seeds(30, options, |total| {
+        total.takeovers > 100 && total.standby_promotions > 25 && total.state_snapshots > 100 && total.results > 500
+    });
 }
 
 /// Runs many seeds with the given kind of clients, which a search picks only rarely.
-/// `LEAT_SIM_SEED=42` runs one seed and prints its trace.
 fn run_with(clients: Clients, seed_count: u64, has_coverage: impl Fn(&Summary) -> bool) {
-    let mut total = Summary::default();
-    let single_seed = env_number("LEAT_SIM_SEED");
-    for seed in seeds(seed_count) {
-        match run(
-            seed,
-            Options {
-                clients,
-                with_pipeline: false,
-                steps: 4000,
-                verbose: single_seed.is_some(),
-                ..options_for_seed(seed)
-            },
-        ) {
-            Ok(summary) => total.add(&summary),
-            Err(violation) => panic!("seed {seed}: {violation}"),
-        }
-    }
-    eprintln!("{total:?}");
-    assert!(!expects_coverage() || has_coverage(&total), "{total:?}");
+    let options = |seed| Options { clients, with_pipeline: false, steps: 4000, ..options_for_seed(seed) };
+    run_seeds(seed_count, options, has_coverage);
 }
 
 #[test]
@@ -184,23 +163,13 @@ fn every_streams_task_runs_once() {
 
 #[test]
 fn operator_actions_lose_no_acknowledged_record() {
-    let mut total = Summary::default();
-    let single_seed = env_number("LEAT_SIM_SEED");
-    for seed in seeds(60) {
-        match run(
-            seed,
-            Options { with_operator: true, steps: 8000, verbose: single_seed.is_some(), ..Options::default() },
-        ) {
-            Ok(summary) => total.add(&summary),
-            Err(violation) => panic!("seed {seed}: {violation}"),
-        }
-    }
-    eprintln!("{total:?}");
-    let has_all = Action::all().all(|action| total.actions.get(&action).is_some_and(|count| *count > 5));
-    assert!(!expects_coverage() || has_all && total.forced_recoveries > 0 && total.unclean_recoveries > 0, "{total:?}");
-    let has_commands = commands::COMMANDS.iter().all(|command| total.commands.contains_key(command));
-    let has_controller = total.evacuations > 5 && total.balancing_moves > 5 && total.removed_nodes > 5;
-    assert!(!expects_coverage() || has_commands && has_controller, "{total:?}");
+    let options = |_| Options { with_operator: true, steps: 8000, ..Options::default() };
+    run_seeds(60, options, |total| {
+        let has_actions = Action::all().all(|action| total.actions.get(&action).is_some_and(|count| *count > 5));
+        let has_commands = commands::COMMANDS.iter().all(|command| total.commands.contains_key(command));
+        let has_controller = total.evacuations > 5 && total.balancing_moves > 5 && total.removed_nodes > 5;
+        has_actions && has_commands && has_controller && total.forced_recoveries > 0 && total.unclean_recoveries > 0
+    });
 }
 
 fn operator_options(preferred_action: Option<Action>) -> Options {
