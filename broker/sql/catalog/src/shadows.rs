@@ -98,6 +98,10 @@ impl Catalog {
     /// Fails if another spelling of a new name would remain, and capture statements that mean the new one.
     pub fn check_spellings(&self, auth: AuthContext<'_>, action: &Action) -> Result<(), CatalogError> {
         let Some(Definition { name, alias: None, .. }) = new_definition(action) else { return Ok(()) };
+        // A replacement adds no spelling.
+        if self.all_including_hidden().any(|it| it.statement.name == *name && auth.is_creator_of(&it.statement)) {
+            return Ok(());
+        }
         let is_other_spelling = |other: &str| other != name && other.eq_ignore_ascii_case(name);
         let mut others =
             self.visible().filter(|it| is_other_spelling(&it.statement.name) && !auth.is_creator_of(&it.statement));
@@ -128,6 +132,13 @@ impl Catalog {
         // Among users without the permission, the first one decides the columns.
         let is_accepted =
             old.topic == new.topic && view_topics(old) == view_topics(new) && (is_same || !auth.can_define(&new.name));
+        // Permission to write one topic is none to receive the rows that are meant for another.
+        if let Some(owner) = entry.owner(auth.config, auth.image)
+            && old.topic != new.topic
+            && !owner.can_define(&old.name)
+        {
+            return Err(CatalogError::NameTaken { name: old.name.clone(), owner: owner.client.principal.to_owned() });
+        }
         let shadow = entry.shadow_of(auth.config, auth.image, &old.name);
         shadow.filter(|_| !is_accepted).map_or(Ok(()), |shadow| Err(shadow.into()))
     }

@@ -303,6 +303,17 @@ async fn a_user_who_reads_and_writes_a_topic_declares_it_for_everyone() {
         fixture.run("ann", &declare(topic, "shop STRING, amount AS 1", topic)).await;
     }
     assert_eq!(fixture.value("bob", TOTAL).await, 2);
+    fixture.assert_refused("admin", &declare("IF NOT EXISTS purchases", "amount BIGINT", "payroll"), TAKEN).await;
     assert_eq!(fixture.value("admin", "SELECT SUM(amount) FROM payroll").await, 1000);
     fixture.expect_doctor("admin", &[]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_readers_spelling_does_not_block_a_replacement() {
+    let fixture = fixture().await;
+    fixture.run("admin", &declare("`p`", "amount BIGINT", "payroll")).await;
+    fixture.run("ann", &declare("`P`", "amount BIGINT", "purchases")).await;
+    let wider = declare("`p`", "amount BIGINT, shop STRING", "payroll");
+    fixture.run("admin", &wider.replace("CREATE", "CREATE OR REPLACE")).await;
+    assert_eq!(fixture.value("admin", r#"SELECT MAX(shop) FROM "p""#).await, "a");
 }
