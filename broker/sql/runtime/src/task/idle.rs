@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use leat_node::peers::SourceProgress;
 use leat_pipeline::operator::{Advance, Control};
 use leat_rows::MIN_TIMESTAMP;
 
@@ -16,6 +17,27 @@ enum IdleTarget {
     Active(i64),
     /// All partitions are idle: the highest of their watermarks.
     AllIdle(i64),
+}
+
+impl IdleTarget {
+    fn of(others: impl Iterator<Item = SourceProgress>, idle_timeout: Duration) -> Option<Self> {
+        let (mut min_active, mut max_idle) = (None::<i64>, None::<i64>);
+        let mut has_recent_rows = false;
+        for progress in others {
+            if progress.is_behind || progress.last_record_at.elapsed() < idle_timeout {
+                // An empty partition that is not idle yet holds the watermark back, but has no rows.
+                has_recent_rows |= progress.is_behind || progress.watermark > MIN_TIMESTAMP;
+                min_active = Some(min_active.map_or(progress.watermark, |min| min.min(progress.watermark)));
+            } else {
+                max_idle = max_idle.max(Some(progress.watermark));
+            }
+        }
+        match min_active {
+            Some(watermark) if has_recent_rows => Some(IdleTarget::Active(watermark)),
+            Some(_) => None,
+            None => max_idle.map(IdleTarget::AllIdle),
+        }
+    }
 }
 
 impl Task {
@@ -32,17 +54,8 @@ impl Task {
         let is_timed =
             |number: u32| routes.timed_stages(pipeline).iter().any(|stage| number == u32::from(stage.to_disk()));
         let reports = self.server.peers.source_watermarks.progress(pipeline).into_iter();
-        let (mut min_active, mut max_idle) = (None::<i64>, None::<i64>);
-        for (_, progress) in reports.filter(|(other, _)| *other != self.stage_partition() && is_timed(other.0)) {
-            if progress.is_behind || progress.last_record_at.elapsed() < idle_timeout {
-                min_active = Some(min_active.map_or(progress.watermark, |min| min.min(progress.watermark)));
-            } else {
-                max_idle = max_idle.max(Some(progress.watermark));
-            }
-        }
-        let target = min_active.map(IdleTarget::Active).or(max_idle.map(IdleTarget::AllIdle));
-        target
-            .filter(|target| !matches!(target, IdleTarget::Active(MIN_TIMESTAMP) | IdleTarget::AllIdle(MIN_TIMESTAMP)))
+        let others = reports.filter(|(other, _)| *other != self.stage_partition() && is_timed(other.0));
+        IdleTarget::of(others.map(|(_, progress)| progress), idle_timeout)
     }
 }
 
@@ -72,5 +85,25 @@ impl ActiveTask<'_> {
             }
             _ => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Only `Active` keeps an idle partition from waiting for another idle timeout.
+    #[test]
+    fn an_empty_partition_that_is_not_idle_yet_does_not_hide_one_with_rows() {
+        let recent = |watermark: &i64| SourceProgress {
+            watermark: *watermark,
+            last_record_at: Instant::now(),
+            is_behind: false,
+            output_watermark: None,
+            next_index: None,
+        };
+        let target = |watermarks: &[i64]| IdleTarget::of(watermarks.iter().map(recent), Duration::MAX);
+        assert_eq!(target(&[MIN_TIMESTAMP, 5000]), Some(IdleTarget::Active(MIN_TIMESTAMP)));
+        assert_eq!(target(&[MIN_TIMESTAMP]), None);
     }
 }
