@@ -40,7 +40,12 @@ impl Server {
         match self.leader_of(group).map_or(NO_LEADER, |report| report.leader) {
             NO_LEADER => Err(not_leader()),
             node if node == self.node_id => self.local_read_index(group).await,
-            node => self.peers.call(node, PeerRequest::ReadIndex(group.into())).await.map(u64::cast_signed),
+            node => Ok(self
+                .peers
+                .request_while_alive(node, PeerRequest::ReadIndex(group.into()))
+                .await?
+                .index
+                .cast_signed()),
         }
     }
 

@@ -61,8 +61,8 @@ impl Server {
         }
         // Brokers of earlier releases may not be able to confirm a leader.
         if self.image().level() >= SCHEMA_REGISTRY_LEVEL {
-            self.peers.call(leader, PeerRequest::ReadIndex(GroupId::METADATA.into())).await.ok()?;
+            self.peers.request_while_alive(leader, PeerRequest::ReadIndex(GroupId::METADATA.into())).await.ok()?;
         }
-        self.peers.call(leader, request).await.ok()
+        Some(self.peers.request_while_alive(leader, request).await.ok()?.index)
     }
 }

@@ -141,6 +141,9 @@ const CLOCK_REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for another node's response.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How often a pending read checks that its node is alive.
+const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
 /// The timeout for a batch that a retry could duplicate, such as that of an `INSERT`.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -522,6 +525,20 @@ impl Peers {
     /// with `NOT_CONTROLLER` if the node is unreachable.
     pub async fn request(&self, node: i32, request: PeerRequest) -> Result<PeerResponse, ApiError> {
         self.request_within(node, request, CALL_TIMEOUT).await
+    }
+
+    /// Like [`Self::request`], for a read that can be repeated elsewhere. It also fails once the node is
+    /// declared dead, so that the caller does not outwait the election.
+    pub async fn request_while_alive(&self, node: i32, request: PeerRequest) -> Result<PeerResponse, ApiError> {
+        let mut response = std::pin::pin!(self.request(node, request));
+        loop {
+            if let Ok(response) = tokio::time::timeout(LIVENESS_CHECK_INTERVAL, &mut response).await {
+                return response;
+            }
+            if self.time_since_heartbeat(node).is_some() && !self.alive().contains_key(&node) {
+                return Err(ApiError::new(ErrorCode::NOT_CONTROLLER, format!("node {node} is unreachable; try again")));
+            }
+        }
     }
 
     /// Like [`Self::request`], for a request that takes long.

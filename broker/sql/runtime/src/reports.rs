@@ -161,7 +161,7 @@ fn local_usage(pipelines: &Pipelines, statement: &Statement) -> PipelineUsage {
 }
 
 async fn request_from(server: &Server, node: i32, pipeline: Option<u64>) -> Result<Reports, Error> {
-    let response = server.peers.request(node, PeerRequest::Stages(StagesRequest { pipeline })).await;
+    let response = server.peers.request_while_alive(node, PeerRequest::Stages(StagesRequest { pipeline })).await;
     let Stages { stages, usage, stalls } = Stages::decode(response?.body).map_err(Error::ReportEncoding)?;
     let decode =
         |stage: ReportedStage| from_wire(&stage).ok_or_else(|| Error::InvalidReport { stage: Box::new(stage) });

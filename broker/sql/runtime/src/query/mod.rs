@@ -94,7 +94,7 @@ async fn send<R: Message + Default>(server: &Server, node: i32, request: Request
     let (peers, call) = (&server.peers, PeerRequest::Query(request.encode_to_vec().into()));
     let response = match request.group {
         Some(_) => peers.request_within(node, call, replica::PEER_TIMEOUT).await?,
-        None => peers.request(node, call).await?,
+        None => peers.request_while_alive(node, call).await?,
     };
     R::decode(response.body).map_err(Error::ReportEncoding)
 }
