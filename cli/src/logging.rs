@@ -76,6 +76,8 @@ pub(crate) enum Format {
 pub(crate) fn start(default: &str, format: Format) -> Result<()> {
     let filter = match std::env::var(LOG_FILTER_ENV_VAR) {
         Ok(filter) if !filter.is_empty() => filter,
+        // Commands report failed records themselves.
+        _ if default == "warn" => "warn,leat_client::producer::failures=off".to_owned(),
         _ => default.to_owned(),
     };
     let parsed = parse_filter(&filter)

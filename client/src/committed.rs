@@ -8,12 +8,12 @@ use leat_protocol::messages::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics, OffsetFetchResponse,
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use leat_protocol::{ErrorCode, Str};
+use leat_protocol::{ErrorCode, Str, Uuid};
 
 use crate::net::Connection;
 use crate::{ConsumerRecord, Error, TopicPartition};
 
-/// From version 10, OffsetCommit and OffsetFetch use topic ids, but this API uses topic names.
+/// From version 10, OffsetCommit and OffsetFetch use topic ids.
 const TOPIC_NAMES_MAX_VERSION: i16 = 9;
 /// From this version, OffsetFetch can query several groups.
 const MULTI_GROUP_MIN_VERSION: i16 = 8;
@@ -65,6 +65,10 @@ impl Default for ConsumerGroupMetadata {
 /// Per-partition results.
 pub(crate) type ResultsByPartition<T> = HashMap<TopicPartition, Result<T, Error>>;
 
+/// The topics that offsets belong to. With an id, a broker rejects the offsets of a deleted topic,
+/// instead of storing them for a new topic of the same name.
+pub(crate) type TopicIds = HashMap<Str, Uuid>;
+
 /// Commits offsets.
 pub(crate) async fn commit<'a>(
     connection: &Connection,
@@ -72,8 +76,10 @@ pub(crate) async fn commit<'a>(
     group: &Str,
     group_metadata: &ConsumerGroupMetadata,
     offsets: impl IntoIterator<Item = (&'a TopicPartition, &'a CommittedOffset)> + Clone,
+    topic_ids: &TopicIds,
 ) -> Result<ResultsByPartition<()>, Error> {
-    let version = connection.version::<OffsetCommitRequest>(Some(TOPIC_NAMES_MAX_VERSION))?;
+    let needs_names = offsets.clone().into_iter().any(|(partition, _)| !topic_ids.contains_key(&partition.topic));
+    let version = connection.version::<OffsetCommitRequest>(needs_names.then_some(TOPIC_NAMES_MAX_VERSION))?;
     let mut topics: HashMap<&Str, Vec<OffsetCommitRequestPartition>> = HashMap::new();
     for (partition, committed) in offsets.clone() {
         topics.entry(&partition.topic).or_default().push(OffsetCommitRequestPartition {
@@ -85,8 +91,8 @@ pub(crate) async fn commit<'a>(
     }
     let topic = |(name, partitions): (&Str, _)| OffsetCommitRequestTopic {
         name: name.clone(),
+        topic_id: topic_ids.get(name).copied().unwrap_or_default(),
         partitions,
-        ..Default::default()
     };
     let request = OffsetCommitRequest {
         group_id: group.clone(),
@@ -99,8 +105,9 @@ pub(crate) async fn commit<'a>(
     let response = connection.call_version(&request, version, timeout).await?;
     let mut results = ResultsByPartition::new();
     for topic in response.topics {
+        let name = topic_ids.iter().find(|(_, id)| **id == topic.topic_id).map_or(&topic.name, |(name, _)| name);
         for partition_response in topic.partitions {
-            let partition = TopicPartition { topic: topic.name.clone(), partition: partition_response.partition_index };
+            let partition = TopicPartition { topic: name.clone(), partition: partition_response.partition_index };
             let result =
                 Error::check(partition_response.error_code, None, || format!("commit of {partition} by group {group}"));
             results.insert(partition, result);
@@ -132,12 +139,14 @@ pub(crate) async fn commit_in_transaction(
     group_metadata: &ConsumerGroupMetadata,
     producer: &TxnProducer<'_>,
     offsets: &HashMap<TopicPartition, CommittedOffset>,
+    topic_ids: &TopicIds,
 ) -> Result<(), Error> {
-    let version = connection.version::<TxnOffsetCommitRequest>(Some(if producer.sends_add_offsets {
-        ADD_OFFSETS_MAX_VERSION
+    let needs_names = offsets.keys().any(|partition| !topic_ids.contains_key(&partition.topic));
+    let version = connection.version::<TxnOffsetCommitRequest>(if producer.sends_add_offsets {
+        Some(ADD_OFFSETS_MAX_VERSION)
     } else {
-        TXN_TOPIC_NAMES_MAX_VERSION
-    }))?;
+        needs_names.then_some(TXN_TOPIC_NAMES_MAX_VERSION)
+    })?;
     let mut topics: HashMap<&Str, Vec<TxnOffsetCommitRequestPartition>> = HashMap::new();
     for (partition, committed) in offsets {
         topics.entry(&partition.topic).or_default().push(TxnOffsetCommitRequestPartition {
@@ -156,8 +165,8 @@ pub(crate) async fn commit_in_transaction(
         topics: topics
             .map(|(name, partitions)| TxnOffsetCommitRequestTopic {
                 name: name.clone(),
+                topic_id: topic_ids.get(name).copied().unwrap_or_default(),
                 partitions,
-                ..Default::default()
             })
             .collect(),
         ..Default::default()
@@ -171,8 +180,11 @@ pub(crate) async fn commit_in_transaction(
     let response = connection.call_version(&request, version, timeout).await?;
     let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
     let code = codes.into_iter().find(|code| code.is_err()).unwrap_or(ErrorCode::NONE);
-    // A retry would carry the same epoch, so use the code that Kafka returns in these versions.
-    let code = if code == ErrorCode::STALE_MEMBER_EPOCH { ErrorCode::ILLEGAL_GENERATION } else { code };
+    let code = match code {
+        // A retry would carry the same epoch, so use the code that Kafka returns up to version 5.
+        ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::GROUP_ID_NOT_FOUND => ErrorCode::ILLEGAL_GENERATION,
+        code => code,
+    };
     Error::check(code, None, || format!("offsets of group {group} in a transaction"))
 }
 

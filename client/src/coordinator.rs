@@ -1,6 +1,7 @@
 //! Finds the coordinator of a group or transactional id and sends requests to it. If a response
 //! shows that the coordinator has moved, it is looked up again.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use leat_protocol::{ErrorCode, Str};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, ConnectionKind};
+use crate::cluster::{Cluster, ConnectionKind, OVERDUE, lookup_interval};
 use crate::net::Connection;
 use crate::{Error, Node};
 
@@ -71,12 +72,45 @@ impl Coordinator {
         Ok(node)
     }
 
-    /// Returns a connection to the coordinator.
-    pub(crate) async fn connection(&self, connection_kind: ConnectionKind) -> Result<Arc<Connection>, Error> {
-        let node = self.node().await?;
-        let connection = self.cluster.connection(node.id, connection_kind).await;
-        self.invalidate_on_error(connection.as_ref().err());
-        connection
+    /// Runs `attempt` once, with a connection to the coordinator. If that does not respond, and the
+    /// other brokers name a new coordinator, the connection fails.
+    pub(crate) async fn attempt<T, F>(
+        &self,
+        kind: ConnectionKind,
+        attempt: impl FnOnce(Arc<Connection>) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let node = self.node().await?.id;
+        let result = tokio::select! {
+            biased;
+            result = async { attempt(self.cluster.connection(node, kind).await?).await } => result,
+            never = Box::pin(self.watch(node, kind)) => match never {},
+        };
+        self.invalidate_on_error(result.as_ref().err());
+        result
+    }
+
+    async fn watch(&self, node: i32, kind: ConnectionKind) -> Infallible {
+        let (started, address) = (Instant::now(), self.cluster.metadata().address(node));
+        tokio::time::sleep(OVERDUE).await;
+        loop {
+            if let Some(address) = &address
+                && self.cluster.can_fail_over(address)
+                && self.find().await.is_ok_and(|coordinator| coordinator.id != node)
+            {
+                self.cluster.abandon(address, kind);
+            }
+            tokio::time::sleep(lookup_interval(started.elapsed())).await;
+        }
+    }
+
+    /// Whether this connection to the coordinator has a pending request.
+    pub(crate) fn is_busy(&self, kind: ConnectionKind) -> bool {
+        let node = self.cached_node.lock().as_ref().map(|node| node.id);
+        let connection = node.and_then(|node| self.cluster.existing_connection(node, kind));
+        connection.is_some_and(|connection| connection.response_wait(Duration::ZERO).is_some())
     }
 
     /// Returns an already open connection to the coordinator, if there is one.
@@ -111,18 +145,10 @@ impl Coordinator {
         timeout: Duration,
         error_code_of: fn(&R::Response) -> ErrorCode,
     ) -> Result<R::Response, Error> {
-        let result = match self.connection(connection_kind).await {
-            Ok(connection) => connection.call(request, timeout).await,
-            Err(error) => Err(error),
-        };
-        match &result {
-            Ok(response) => {
-                let response_result = Error::check(error_code_of(response), None, || R::KEY.name().to_owned());
-                self.invalidate_on_error(response_result.as_ref().err());
-            }
-            Err(error) => self.invalidate_on_error(Some(error)),
-        }
-        result
+        let response =
+            self.attempt(connection_kind, |connection| async move { connection.call(request, timeout).await }).await?;
+        self.invalidate_on_error(Error::check(error_code_of(&response), None, String::new).as_ref().err());
+        Ok(response)
     }
 
     /// Runs `attempt` with a connection to the coordinator, retrying retryable errors for at most
@@ -135,12 +161,7 @@ impl Coordinator {
         let deadline = Instant::now() + timeout;
         let mut failures = 0;
         loop {
-            let result = match self.connection(ConnectionKind::General).await {
-                Ok(connection) => attempt(connection).await,
-                Err(error) => Err(error),
-            };
-            self.invalidate_on_error(result.as_ref().err());
-            let error = match result {
+            let error = match self.attempt(ConnectionKind::General, &attempt).await {
                 Err(error) if error.is_retryable() => error,
                 result => return result,
             };
@@ -155,7 +176,10 @@ impl Coordinator {
     }
 
     async fn find(&self) -> Result<Node, Error> {
-        let connection = self.cluster.any_connection().await?;
+        self.cluster.query_any(|connection| self.find_at(connection)).await
+    }
+
+    async fn find_at(&self, connection: Arc<Connection>) -> Result<Node, Error> {
         let version = connection.version::<FindCoordinatorRequest>(None)?;
         let key_type = self.kind as i8;
         let request = if version >= BATCHED_LOOKUP_MIN_VERSION {

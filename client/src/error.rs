@@ -77,6 +77,10 @@ pub enum Error {
     /// A schema registry rejected a request.
     #[non_exhaustive]
     SchemaRegistry { address: String, code: RegistryErrorCode, message: String },
+    /// A rebalance listener or a partition assignor panicked. The consumer has left its group, and
+    /// commits nothing more.
+    #[non_exhaustive]
+    Panicked { callback: &'static str, message: String },
 }
 
 impl fmt::Display for Error {
@@ -105,6 +109,9 @@ impl fmt::Display for Error {
             ),
             Error::Corrupt { context, reason } => write!(f, "{context}: {reason}"),
             Error::Closed => f.write_str("the client is closed"),
+            Error::Panicked { callback, message } => {
+                write!(f, "the consumer left its group because {callback} panicked: {message}")
+            }
             Error::Serialize { topic, field, reason } => {
                 write!(f, "cannot serialize the {field} of a record for topic {topic}: {reason}")
             }
@@ -244,12 +251,12 @@ impl Error {
     }
 
     /// Returns whether the producer or consumer can no longer be used: it is closed, another one
-    /// has taken over its `transactional.id` or `group.instance.id`, or it is not authorized to use
-    /// its `transactional.id`. Close it.
+    /// has taken over its `transactional.id` or `group.instance.id`, it is not authorized to use
+    /// its `transactional.id`, or a callback has panicked. Close it.
     pub fn is_fatal(&self) -> bool {
         match self {
             _ if self.requires_abort() => false,
-            Error::Closed => true,
+            Error::Closed | Error::Panicked { .. } => true,
             Error::Broker { code, .. } => matches!(
                 *code,
                 ErrorCode::PRODUCER_FENCED
@@ -306,8 +313,8 @@ impl Error {
     }
 
     /// The timeout of a record that [was never sent](Error::was_never_sent).
-    pub(crate) fn never_sent(operation: &str, after: Duration) -> Self {
-        Error::Timeout { what: unmarked(operation) + NEVER_SENT, after, cause: None }
+    pub(crate) fn never_sent(operation: &str, after: Duration, cause: Option<Error>) -> Self {
+        Error::Timeout { what: unmarked(operation) + NEVER_SENT, after, cause: cause.map(Box::new) }
     }
 
     /// Turns the error of a batch into that of a record that [was rejected with it](Error::is_rejected_with_batch).
@@ -316,6 +323,11 @@ impl Error {
             *message = Some(REJECTED_WITH_BATCH.to_owned());
         }
         self
+    }
+
+    pub(crate) fn panicked(callback: &'static str, payload: &(dyn std::any::Any + Send)) -> Self {
+        let message = payload.downcast_ref::<String>().map(String::as_str).or(payload.downcast_ref().copied());
+        Error::Panicked { callback, message: message.unwrap_or("no message").to_owned() }
     }
 
     /// An [`Error::Invalid`] whose text comes from a user or a server.
@@ -391,7 +403,7 @@ mod tests {
 
     #[test]
     fn errors_of_records_keep_their_meaning_in_a_failed_transaction() {
-        let mut expired = Error::never_sent("delivery to orders-0", Duration::from_secs(1));
+        let mut expired = Error::never_sent("delivery to orders-0", Duration::from_secs(1), None);
         assert_eq!(expired.to_string(), "delivery to orders-0 (never sent) took longer than 1s");
         expired.set_requires_abort();
         assert!(expired.requires_abort() && expired.was_never_sent());

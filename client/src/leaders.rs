@@ -1,7 +1,7 @@
 //! Queries the leaders of many partitions, with one request per leader, and retries transient
 //! errors.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -79,7 +79,7 @@ where
     F: Fn(i32, Vec<PartitionQuery<Q>>) -> Fut,
     Fut: Future<Output = Result<LeaderResults<T>, Error>>,
 {
-    let mut requests: HashMap<(i32, usize), Vec<PartitionQuery<Q>>> = HashMap::new();
+    let mut requests: BTreeMap<(i32, usize), Vec<PartitionQuery<Q>>> = BTreeMap::new();
     let mut results = Vec::with_capacity(items.len());
     // A request can contain a partition only once, so additional queries for it go into separate
     // requests.
@@ -119,7 +119,7 @@ where
 }
 
 /// The error for a partition without a leader.
-fn no_leader_error(cluster: &Cluster, partition: &TopicPartition) -> Error {
+pub(crate) fn no_leader_error(cluster: &Cluster, partition: &TopicPartition) -> Error {
     let metadata = cluster.metadata();
     match metadata.topic(&partition.topic) {
         Some(Ok(topic)) if usize::try_from(partition.partition).is_ok_and(|p| p < topic.partitions.len()) => {

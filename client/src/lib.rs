@@ -7,10 +7,12 @@
 //! | send and receive your own types | [Typed records](#typed-records) |
 //! | use Avro, Protobuf or JSON Schema | [Schemas](#schemas) |
 //! | distribute partitions among several consumers | [Groups](#groups) |
+//! | build a service that shuts down cleanly | [A service](#a-service) |
 //! | distribute jobs among workers | [Work queues](#work-queues) |
 //! | reread old records | [Replay](#replay) |
 //! | process records exactly once | [Transactions](#transactions) |
 //! | aggregate by event time in the brokers | [Windows](#windows) |
+//! | notice and survive outages | [Logging](#logging), [Failover](#failover) |
 //! | follow records through services | [Tracing](#tracing) |
 //! | create topics, manage groups | [Administration](#administration) |
 //! | use TLS and authentication | [Security](#security) |
@@ -59,6 +61,13 @@
 //! [`ProducerRecord::key`] and [`ProducerRecord::value`] take owned or static data without copying
 //! it. [`ProducerRecord::copy_key`] and [`ProducerRecord::copy_value`] take a borrowed `&str` or
 //! `&[u8]`.
+//!
+//! If you drop the deliveries, [`Producer::try_flush`] and [`Producer::try_close`] return a failure.
+//!
+//! Batches have up to 16 KiB. While a topic gets more than 256 KiB a second, they can grow to 1 MB,
+//! within its `max.message.bytes`, which saves most of the brokers' CPU time. The producer reads that
+//! limit with DescribeConfigs; without the permission, an idempotent one learns it from a rejection.
+//! Batches do not grow if you set `batch.size`, `acks=0`, or a `linger.ms` above 100.
 //!
 //! [`Producer::try_send`] never waits. [`Producer::statistics`] returns delivery counters, which
 //! can also be formatted as Prometheus metrics.
@@ -127,7 +136,7 @@
 //!
 //! Heartbeats run in the background. Partitions are revoked only during a poll, when the
 //! application has processed the records of earlier polls. An application that does not poll for
-//! `max.poll.interval.ms` loses its partitions.
+//! `max.poll.interval.ms` loses its partitions. [`Consumer`](Consumer#guarantees) lists the guarantees.
 //!
 //! `partition.assignment.strategy` lists the assignors ([`Assignor`]); [`ConsumerConfig::assignor`]
 //! sets a custom one. If `cooperative-sticky` is the only assignor, members keep consuming while
@@ -138,6 +147,15 @@
 //! assignment, and a rebalance pauses only the partitions that move. `group.remote.assignor` then
 //! selects the assignor, and the broker sets the heartbeat interval and the session timeout. This
 //! requires Leat or Apache Kafka 4; the default is `classic`.
+//!
+//! # A service
+//!
+//! This program buffers records, writes them to a file, and hands its partitions over on SIGTERM.
+//! Its instances can be restarted in any order without losing a record.
+//!
+#![doc = "```no_run"]
+#![doc = include_str!("../examples/service.rs")]
+#![doc = "```"]
 //!
 //! # Work queues
 //!
@@ -162,16 +180,15 @@
 //! # Replay
 //!
 //! [`Consumer::seek`] sets a partition's position: the earliest or latest record, an offset, a
-//! timestamp, or N records before the end. In a group, partitions are assigned during a poll, so
-//! seek from a rebalance listener:
+//! timestamp, or N records before the end. For a group, stop its members and call
+//! [`Admin::reset_group`], as `leat group reset` does:
 //!
 #![doc = "```no_run"]
 #![doc = include_str!("../examples/replay_group.rs")]
 #![doc = "```"]
 //!
-//! [`Consumer::commit_offsets`] and [`Admin::alter_group_offsets`] set the offsets from which a
-//! group resumes. The examples `replay_earliest`, `replay_latest`, `replay_timestamp` and
-//! `replay_committed` show the other options.
+//! The examples `replay_earliest`, `replay_latest`, `replay_timestamp` and `replay_committed` use a
+//! consumer.
 //!
 //! # Transactions
 //!
@@ -213,6 +230,9 @@
 #![doc = include_str!("../examples/windows.rs")]
 #![doc = "```"]
 //!
+//! - **Event time** is the record's timestamp, or a field with [milliseconds](windows::Aggregation::event_time)
+//!   or an [RFC 3339 time](windows::Aggregation::event_time_rfc3339). If the existing records are not
+//!   sorted by it, call [`unordered_history`](windows::Aggregation::unordered_history).
 //! - **Closing.** Each partition's watermark is the largest event time that it has seen. A window
 //!   closes when all watermarks have passed its end plus the grace period. A partition without
 //!   records holds windows open until the [idle timeout](windows::Aggregation::idle_timeout).
@@ -225,6 +245,29 @@
 //!
 //! [`windows`] lists the fields, conditions and aggregates. For joins and everything else,
 //! [`sql`] runs SQL statements and returns typed rows.
+//!
+//! # Logging
+//!
+//! The clients retry through outages, so their calls do not show one. They log with [`tracing`]:
+//! install a subscriber, as the [service](#a-service) does.
+//!
+//! | Level | Events |
+//! |---|---|
+//! | `ERROR` | a panic in a callback |
+//! | `WARN` | unreachable brokers and coordinators, failed records and commits, reset positions, lost partitions, topics that cannot be read |
+//! | `INFO` | assigned and revoked partitions, a start without a committed offset, the end of an outage |
+//!
+//! A warning repeats at most every 30 seconds for one broker, topic or partition, and for at most 32
+//! of them. Its field `suppressed` counts the repetitions, which have the level `DEBUG`.
+//!
+//! # Failover
+//!
+//! A broker that hangs, or whose machine vanishes, closes no connections. When a response is a second
+//! overdue, a client asks the other brokers. As soon as they name another leader or coordinator, it
+//! retries there, which takes less than five seconds with Leat's defaults. Otherwise the broker is
+//! merely slow, and the client waits for `request.timeout.ms`. Window lookups change their broker if
+//! it fails a health check, unless they have a [fixed address](windows::Pipelines::connect_to).
+//! Most admin calls wait for `request.timeout.ms`, and with `acks=0` no response is ever overdue.
 //!
 //! # Tracing
 //!
@@ -339,6 +382,7 @@ mod coordinator;
 mod error;
 mod error_kind;
 mod leaders;
+mod log_limit;
 mod net;
 mod offsets;
 mod producer;
@@ -361,11 +405,12 @@ pub use admin::{
     Acl, AclFilter, AclOperation, AclPattern, AclPatternFilter, AclPermission, AclResource, Admin, ClientQuotas,
     ClusterDescription, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource, ConfigSynonym, ConfigType,
     CreatedTopic, DelegationToken, DeletedAcl, Election, Feature, FeatureDirection, FeatureUpdate, FencedProducer,
-    GroupDescription, GroupListing, GroupMember, ListedOffset, LogDir, LogDirPartition, MemberName, NewDelegationToken,
-    NewPartitions, NewTopic, Node, OffsetSpec, PartitionDescription, PartitionReassignment, PartitionRecovery,
-    ProducerState, QuorumDescription, QuorumListener, QuorumNode, QuorumReplica, QuotaChange, QuotaEntity, QuotaFilter,
-    QuotaKind, QuotaMatch, ResourceKind, ScramChange, ScramCredential, ScramMechanism, ShareGroupOffset,
-    TopicDescription, TopicListing, TransactionDescription, TransactionFilter, TransactionListing,
+    GroupDescription, GroupListing, GroupMember, GroupReset, ListedOffset, LogDir, LogDirPartition, MemberName,
+    NewDelegationToken, NewPartitions, NewTopic, Node, OffsetChange, OffsetSpec, PartitionDescription,
+    PartitionReassignment, PartitionRecovery, ProducerState, QuorumDescription, QuorumListener, QuorumNode,
+    QuorumReplica, QuotaChange, QuotaEntity, QuotaFilter, QuotaKind, QuotaMatch, ResourceKind, ScramChange,
+    ScramCredential, ScramMechanism, ShareGroupOffset, TopicDescription, TopicListing, TransactionDescription,
+    TransactionFilter, TransactionListing,
 };
 pub use committed::CommittedOffset;
 pub use config::{

@@ -1,11 +1,15 @@
 //! The randomness that affects timing and the choice of brokers. Unit tests seed it, so that a
-//! simulation is repeatable. Ids, nonces and salts never come from here.
+//! simulation is repeatable. Ids, nonces and salts never come from here. tokio's `watch` channel is
+//! here because it wakes its receivers in a random order.
 
 #[cfg(not(test))]
-pub(crate) use {rand::rng, std::hash::RandomState};
+pub(crate) use {rand::rng, std::hash::RandomState, tokio::sync::watch};
 
 #[cfg(test)]
-pub(crate) use seeded::{RandomState, rng, set_seed};
+pub(crate) use {
+    crate::simulation::watch,
+    seeded::{RandomState, rng, set_seed},
+};
 
 #[cfg(test)]
 mod seeded {

@@ -255,6 +255,10 @@ impl Sql {
         self
     }
 
+    pub(crate) fn address(&self) -> &str {
+        &self.endpoint.address
+    }
+
     /// Changes a session setting, like `SET`.
     pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
         self.settings.insert(name.into(), value.into());
@@ -287,6 +291,13 @@ impl Sql {
     }
 
     /// Runs statements and waits until they are done. Returns their messages; rows are ignored.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(mut sql: sql::Sql) -> Result<(), Error> {
+    /// sql.execute("CREATE STREAM clicks (page STRING) WITH (kafka_topic='clicks', value_format='JSON')").await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// Same as [`Sql::run`], plus [`Error::Invalid`] with the location of the error in an invalid

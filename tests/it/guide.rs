@@ -111,7 +111,7 @@ fn run(name: &'static str, lines: usize) -> Vec<String> {
     let mut program = Program::start(name);
     let printed: Vec<String> = program.printed.by_ref().map(Result::unwrap).take(lines).collect();
     assert_eq!(printed.len(), lines, "{name} printed {printed:?}");
-    if !["admin", "produce", "trace_context", "typed_records"].contains(&name) {
+    if !["admin", "produce", "replay_group", "trace_context", "typed_records"].contains(&name) {
         program.stop();
         return printed;
     }
@@ -139,7 +139,7 @@ async fn run_guide() {
         !admin.list_topics().await.unwrap().iter().any(|topic| topics.contains(&&*topic.name))
     })
     .await;
-    admin.delete_groups(&["billing", "audit", "receipts", "packers"]).await;
+    admin.delete_groups(&["billing", "receipts", "packers"]).await;
 
     assert!(run("admin", 2).iter().all(|line| line.starts_with("created ")));
     assert!(run("produce", 1000).iter().all(|line| line.starts_with("orders-") && line.contains(" offset ")));
@@ -166,7 +166,8 @@ async fn run_guide() {
     assert_eq!(payments[0].replace("requested", "settled"), payments[1]);
 
     // All orders are from the last hour.
-    run("replay_group", 1000);
+    assert!(run("replay_group", 1)[0].ends_with("resumes at offset 0"));
+    run("consume_group", 1000);
 
     // The program is stopped after its first transactions and resumes from there when restarted.
     run("exactly_once", 1);

@@ -507,3 +507,38 @@ fn test_brokers_are_separate_clusters_that_clean_up() {
 fn a_test_broker_rejects_an_invalid_setting() {
     TestBroker::with_settings(&[("num.partitions", "many")]);
 }
+
+#[tokio::test]
+async fn rfc_3339_times_in_any_order_reach_their_windows() {
+    let broker = test_broker(&[]);
+    let fixture = Fixture::new(&broker.bootstrap(), 1).await;
+    let times =
+        ["00:00:09Z", "02:00:05.1+02:00", "00:00:05.123Z", "00:00:01.123456-00:00", "00:00:01.999999999Z", "soon"];
+    fixture.send(times.map(|time| (0, json!({ "at": format!("1970-01-01T{time}") })))).await;
+    let aggregation = per_second().event_time_rfc3339(field("at")).unordered_history();
+    let definition = aggregation.aggregate("n", field::<String>("at").count()).output::<Json>("out").unwrap();
+    let table = fixture.pipelines.create(&definition).await.unwrap();
+    let counts = table.record_counts().await.unwrap();
+    assert_eq!((counts.applied, counts.late, counts.rejected), (5, 0, 1));
+    let closed =
+        Vec::from_iter(table.get(()).await.unwrap().into_iter().map(|it| (it.start_ms, it.value["n"].clone())));
+    assert_eq!(closed, [(1000, json!(2)), (5000, json!(2))]);
+}
+
+#[tokio::test]
+async fn lookups_under_a_timeout_continue_while_their_broker_hangs() {
+    if skip_unless_leat("lookups_under_a_timeout_continue_while_their_broker_hangs") {
+        return;
+    }
+    let cluster = Cluster::start(3, &["default.replication.factor=3"]);
+    let fixture = Fixture::new(&cluster.bootstrap(), 1).await;
+    let definition = per_second().emit(Emit::Changes).aggregate("n", count()).output::<Json>("out").unwrap();
+    let table = fixture.pipelines.create(&definition).await.unwrap();
+    fixture.send([(0, json!({}))]).await;
+    cluster.pause(1);
+    crate::harness::wait_until_async(
+        "a lookup succeeds",
+        async || matches!(tokio::time::timeout(5 * SECOND, table.get(())).await, Ok(Ok(rows)) if rows.len() == 1),
+    )
+    .await;
+}

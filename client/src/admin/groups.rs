@@ -63,6 +63,15 @@ impl Admin {
 
     /// Returns all offsets that a group has committed.
     ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(admin: Admin) -> Result<(), Error> {
+    /// for (partition, committed) in admin.list_group_offsets("billing").await? {
+    ///     println!("{partition}: {}", committed.offset);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The offsets could not be fetched within `default.api.timeout.ms`.
     pub async fn list_group_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
@@ -82,7 +91,8 @@ impl Admin {
         Ok(offsets.into_iter().filter_map(|(partition, offset)| Some((partition, offset?))).collect())
     }
 
-    /// Sets the committed offsets of an empty group. Results are in input order.
+    /// Sets the committed offsets of an empty group. Results are in input order, and are errors if
+    /// the group has members. For a replay, use [`reset_group`](Self::reset_group).
     ///
     /// # Errors
     /// The coordinator did not respond within `default.api.timeout.ms`.
@@ -103,9 +113,15 @@ impl Admin {
                     current_offsets(&connection, timeout, group, Some(partitions.as_slice()), intended).await?;
                 current.extend(topics_of(&connection, timeout, intended).await?);
                 baseline.check("OffsetCommit", &current)?;
-                let results =
-                    committed::commit(&connection, timeout, group, &ConsumerGroupMetadata::default(), by_partition)
-                        .await?;
+                let results = committed::commit(
+                    &connection,
+                    timeout,
+                    group,
+                    &ConsumerGroupMetadata::default(),
+                    by_partition,
+                    &HashMap::new(),
+                )
+                .await?;
                 // If a topic does not exist, a retry does not help.
                 let is_unknown_topic = |error: &Error| error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
                 match committed::check_retryable(&results) {

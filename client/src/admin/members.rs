@@ -63,7 +63,7 @@ impl Admin {
         join_all(groups.iter().map(|group| self.describe_group(group))).await
     }
 
-    async fn describe_group(&self, group: &str) -> Result<GroupDescription, Error> {
+    pub(super) async fn describe_group(&self, group: &str) -> Result<GroupDescription, Error> {
         let coordinator = self.coordinator(group);
         let (api_timeout, timeout) = self.timeouts();
         let attempt = |connection: Arc<Connection>| {

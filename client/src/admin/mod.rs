@@ -18,6 +18,7 @@ mod quorum;
 mod quotas;
 mod reassign;
 mod records;
+mod reset;
 mod restore;
 mod scram;
 mod shares;
@@ -49,6 +50,7 @@ pub use quorum::{QuorumDescription, QuorumListener, QuorumNode, QuorumReplica};
 pub use quotas::{ClientQuotas, QuotaChange, QuotaEntity, QuotaFilter, QuotaKind, QuotaMatch};
 pub use reassign::PartitionReassignment;
 pub use records::ProducerState;
+pub use reset::{GroupReset, OffsetChange};
 pub use scram::{ScramChange, ScramCredential, ScramMechanism};
 pub use shares::ShareGroupOffset;
 pub use tokens::{DelegationToken, NewDelegationToken};
@@ -63,6 +65,16 @@ use crate::net::Connection;
 use crate::{AdminConfig, Error, TopicPartition};
 
 /// Manages a cluster. Cheap to clone; clones share connections.
+///
+/// ```no_run
+/// # use leat_client::*;
+/// # async fn guide() -> Result<(), Error> {
+/// let admin = Admin::builder().bootstrap("localhost:9092").build().await?;
+/// for topic in admin.list_topics().await? {
+///     println!("{}", topic.name);
+/// }
+/// # Ok(()) }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Admin {
     cluster: Arc<Cluster>,
@@ -91,6 +103,15 @@ impl Admin {
     /// Returns a builder with Kafka's default properties.
     pub fn builder() -> AdminConfig {
         AdminConfig::default()
+    }
+
+    /// An admin client on another client's connections.
+    pub(crate) fn of(cluster: Arc<Cluster>) -> Self {
+        Self { cluster }
+    }
+
+    pub(crate) fn cluster(&self) -> &Cluster {
+        &self.cluster
     }
 
     /// Closes all connections.

@@ -177,6 +177,13 @@ impl Admin {
 
     /// Creates one topic.
     ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(admin: Admin) -> Result<(), Error> {
+    /// admin.create_topic(NewTopic::new("users").partitions(6).config("cleanup.policy", "compact")).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The request was rejected, or no broker responded within `default.api.timeout.ms`.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<CreatedTopic, Error> {

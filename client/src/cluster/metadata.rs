@@ -7,6 +7,7 @@ use std::sync::Arc;
 use leat_protocol::messages::MetadataResponse;
 use leat_protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 use leat_protocol::{ErrorCode, Str, Uuid};
+use tokio::time::Instant;
 
 use crate::random::RandomState;
 use crate::{Error, TopicPartition};
@@ -18,6 +19,8 @@ pub(crate) struct Metadata {
     brokers: HashMap<i32, Broker, RandomState>,
     topics: HashMap<Str, Result<Arc<Topic>, Error>>,
     topic_names: HashMap<Uuid, Str>,
+    /// When the client last learned that another broker has taken a partition from the one at an address.
+    lost_leadership_at: HashMap<String, Instant>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -50,6 +53,17 @@ pub(crate) struct Partition {
     pub(crate) leader: i32,
     /// -1 if the broker is too old to report leader epochs.
     pub(crate) leader_epoch: i32,
+    /// The address of the last known leader. It outlasts an election, and that broker's removal.
+    last_leader: Option<Broker>,
+}
+
+impl Partition {
+    /// Records the leader's address. Returns that of the previous one, if this one has taken over.
+    fn note_leader(&mut self, brokers: &HashMap<i32, Broker, RandomState>) -> Option<(String, Instant)> {
+        let new = brokers.get(&self.leader)?;
+        let old = self.last_leader.replace(new.clone())?;
+        ((&old.host, old.port) != (&new.host, new.port)).then(|| (address(&old), Instant::now()))
+    }
 }
 
 impl Metadata {
@@ -70,8 +84,16 @@ impl Metadata {
         self.brokers.values().map(address).collect()
     }
 
+    pub(crate) fn brokers(&self) -> impl Iterator<Item = (i32, Broker)> {
+        self.brokers.iter().map(|(id, broker)| (*id, broker.clone()))
+    }
+
     pub(crate) fn node_ids(&self) -> Vec<i32> {
         self.brokers.keys().copied().collect()
+    }
+
+    pub(super) fn lost_leadership_at(&self, address: &str) -> Option<Instant> {
+        self.lost_leadership_at.get(address).copied()
     }
 
     /// Returns a copy of this snapshot without the given topics.
@@ -99,7 +121,9 @@ impl Metadata {
             let index = usize::try_from(partition.partition).unwrap_or(usize::MAX);
             let is_newer = topic.partitions.get(index).is_some_and(|cached| cached.leader_epoch < leader_epoch);
             if is_newer && self.brokers.contains_key(&leader) {
-                Arc::make_mut(topic).partitions[index] = Partition { leader, leader_epoch };
+                let cached = &mut Arc::make_mut(topic).partitions[index];
+                (cached.leader, cached.leader_epoch) = (leader, leader_epoch);
+                self.lost_leadership_at.extend(cached.note_leader(&self.brokers));
                 updated.insert(partition);
             }
         }
@@ -114,6 +138,7 @@ impl Metadata {
             brokers: HashMap::default(),
             topics: self.topics.clone(),
             topic_names: HashMap::new(),
+            lost_leadership_at: self.lost_leadership_at.clone(),
         };
         for broker in &response.brokers {
             let known = Broker { host: broker.host.clone(), port: broker.port, rack: broker.rack.clone() };
@@ -129,7 +154,12 @@ impl Metadata {
             } else {
                 let cached_topic = old.filter(|old| old.id == topic_metadata.topic_id);
                 let racks = racks_of(topic_metadata, &racks);
-                Ok(Arc::new(Topic { racks, ..topic(topic_metadata, name.clone(), cached_topic.map(Arc::as_ref)) }))
+                let mut topic = Topic { racks, ..topic(topic_metadata, name.clone(), cached_topic.map(Arc::as_ref)) };
+                for (index, partition) in topic.partitions.iter_mut().enumerate() {
+                    partition.last_leader = old.and_then(|old| old.partitions.get(index)?.last_leader.clone());
+                    next.lost_leadership_at.extend(partition.note_leader(&next.brokers));
+                }
+                Ok(Arc::new(topic))
             };
             next.topics.insert(name, topic);
         }
@@ -178,11 +208,11 @@ fn topic(topic_metadata: &MetadataResponseTopic, name: Str, cached_topic: Option
     // Bound the allocation by the number of partitions, in case an index is corrupt. Valid
     // responses have no gaps.
     let count = usize::try_from(count).unwrap_or(0).min(topic_metadata.partitions.len());
-    let mut partitions = vec![Partition { leader: -1, leader_epoch: -1 }; count];
+    let mut partitions = vec![Partition { leader: -1, leader_epoch: -1, last_leader: None }; count];
     for partition_metadata in &topic_metadata.partitions {
         let Ok(index) = usize::try_from(partition_metadata.partition_index) else { continue };
         let Some(partition) = partitions.get_mut(index) else { continue };
-        *partition = Partition { leader: partition_metadata.leader_id, leader_epoch: partition_metadata.leader_epoch };
+        (partition.leader, partition.leader_epoch) = (partition_metadata.leader_id, partition_metadata.leader_epoch);
         if let Some(cached) = cached_topic.and_then(|cached_topic| cached_topic.partitions.get(index))
             && cached.leader_epoch > partition.leader_epoch
             && partition.leader_epoch >= 0
@@ -223,6 +253,19 @@ mod tests {
             let cached = &metadata.topic(&"t".into()).unwrap().as_ref().unwrap().partitions[0];
             assert_eq!((cached.leader, cached.leader_epoch), if is_newer { (leader, epoch) } else { (1, 5) });
         }
+    }
+
+    #[test]
+    fn leadership_is_lost_only_to_another_leader_even_after_the_broker_is_unlisted() {
+        let response = |listed: i32, leader_id| {
+            let partitions = vec![MetadataResponsePartition { leader_id, ..Default::default() }];
+            let topic = MetadataResponseTopic { name: Some("t".into()), partitions, ..Default::default() };
+            let broker = MetadataResponseBroker { node_id: listed, host: "b".into(), port: listed, rack: None };
+            MetadataResponse { brokers: vec![broker], topics: vec![topic], ..Default::default() }
+        };
+        let leaderless = Metadata::default().with_response(&response(1, 1)).with_response(&response(2, -1));
+        assert_eq!(leaderless.with_response(&response(1, 1)).lost_leadership_at("b:1"), None);
+        assert!(leaderless.with_response(&response(2, 2)).lost_leadership_at("b:1").is_some());
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! Connections are opened on demand and shared by all callers. After a failure they are reopened
 //! once the backoff has elapsed. A single task fetches metadata on behalf of all callers.
 
+mod failover;
 mod metadata;
 mod peer;
 mod refresh;
@@ -16,16 +17,18 @@ use leat_protocol::Str;
 use parking_lot::{Mutex, RwLock};
 use rand::seq::SliceRandom as _;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub(crate) use failover::{OVERDUE, lookup_interval};
 pub(crate) use metadata::{Broker, Metadata, Topic};
 use peer::Peer;
 pub(crate) use refresh::fetch_metadata;
 
 use crate::config::CommonConfig;
+use crate::log_limit::{LogLimit, warn_limited};
 use crate::net::{Backoff, Connection, ConnectionSecurity};
-use crate::random::{self, RandomState};
+use crate::random::{self, RandomState, watch};
 use crate::{Error, TopicPartition};
 
 /// How long a call for any broker waits for a new connection before it uses an open one.
@@ -62,6 +65,7 @@ pub(crate) struct Cluster {
     may_be_stale: AtomicBool,
     closed: watch::Sender<bool>,
     runtime: Handle,
+    log_limit: Arc<LogLimit>,
 }
 
 /// The topics whose metadata is kept fresh.
@@ -87,6 +91,8 @@ impl Cluster {
     pub(crate) async fn connect(config: CommonConfig, allow_auto_create_topics: bool) -> Result<Arc<Self>, Error> {
         let cluster = Arc::new(Self {
             security: ConnectionSecurity::new(&config)?,
+            // A broker logs the failures of its own clients where it handles them.
+            log_limit: Arc::new(LogLimit::new(config.connector.is_some())),
             config,
             allow_auto_create_topics,
             metadata: RwLock::default(),
@@ -114,6 +120,7 @@ impl Cluster {
             match (changed, status.error) {
                 (Ok(Ok(())), None) => {
                     close_guard.0 = None;
+                    tokio::spawn(failover::watch_leaders(Arc::downgrade(&cluster)));
                     return Ok(cluster);
                 }
                 (Ok(Ok(())), Some(error)) if error.is_retryable() => {
@@ -130,6 +137,10 @@ impl Cluster {
 
     pub(crate) fn config(&self) -> &CommonConfig {
         &self.config
+    }
+
+    pub(crate) fn log_limit(&self) -> &Arc<LogLimit> {
+        &self.log_limit
     }
 
     /// The runtime that runs the client's tasks.
@@ -175,14 +186,22 @@ impl Cluster {
     pub(crate) fn track<'a>(&self, names: impl IntoIterator<Item = &'a Str>) {
         let metadata = self.metadata();
         let mut topics = self.topics.lock();
-        let mut changed = false;
+        let (mut changed, mut outdated) = (false, Vec::new());
         for name in names {
-            changed |= topics.names.insert(name.clone());
-            if !matches!(metadata.topic(name), Some(Ok(_))) {
+            let is_new = topics.names.insert(name.clone());
+            if is_new && metadata.topic(name).is_some() {
+                outdated.push(name.clone());
+            }
+            if is_new || !matches!(metadata.topic(name), Some(Ok(_))) {
                 changed |= topics.missing.insert(name.clone());
             }
         }
         drop(topics);
+        if !outdated.is_empty() {
+            // These topics may have been replaced while they were not tracked.
+            let mut metadata = self.metadata.write();
+            *metadata = Arc::new(metadata.without_topics(&outdated));
+        }
         if changed {
             self.request_refresh();
         }
@@ -272,7 +291,10 @@ impl Cluster {
             });
         };
         let connected = self.connect_to(address, kind).await;
-        if connected.is_err() {
+        if let Err(error) = &connected
+            && *error != Error::Closed
+        {
+            warn_limited!(self.log_limit, node, %error, broker = node, "cannot connect to a broker");
             self.request_refresh();
         }
         connected
@@ -296,16 +318,20 @@ impl Cluster {
         if self.may_be_stale.load(Ordering::Relaxed) {
             addresses.extend(self.config.bootstrap_servers.iter().cloned());
             addresses.shuffle(&mut random::rng());
-        } else if let Some(open_connection) = self.any_open_connection() {
+        } else if let Some(open_connection) = self.any_open_connection()
+            && self.unresponsive_at(open_connection.address()).is_none()
+        {
             return Ok(open_connection);
         } else {
             addresses.shuffle(&mut random::rng());
             addresses.extend(self.config.bootstrap_servers.iter().cloned());
         }
         // A broker that drops packets uses up the caller's timeout, so such brokers come last, in turn.
-        addresses.sort_by_cached_key(|address| {
-            self.peers.lock().get(&(address.clone(), ConnectionKind::General))?.unresponsive_at()
-        });
+        // A bootstrap server may be another name of such a broker.
+        let known = metadata.addresses();
+        let avoids_aliases = known.iter().any(|address| self.unresponsive_at(address).is_some());
+        addresses
+            .sort_by_cached_key(|address| (self.unresponsive_at(address), avoids_aliases && !known.contains(address)));
         let mut last_error = Error::Closed;
         for address in addresses {
             // Metadata that may be stale is better than a wait for a broker that drops packets.
@@ -332,11 +358,13 @@ impl Cluster {
         Err(last_error)
     }
 
+    /// Prefers a broker that responds.
     fn any_open_connection(&self) -> Option<Arc<Connection>> {
-        self.peers.lock().iter().find_map(|((_, kind), peer)| match kind {
-            ConnectionKind::General => peer.existing_connection(),
-            ConnectionKind::Fetch | ConnectionKind::AlternateFetch | ConnectionKind::Join => None,
-        })
+        let peers = self.peers.lock();
+        let general = peers.iter().filter(|((_, kind), _)| *kind == ConnectionKind::General);
+        let open = Vec::from_iter(general.filter_map(|(_, peer)| peer.existing_connection()));
+        drop(peers);
+        open.into_iter().min_by_key(|connection| self.unresponsive_at(connection.address()))
     }
 
     /// Returns a connection to an address, connecting if necessary. Fails once the client is
@@ -355,6 +383,7 @@ impl Cluster {
         tokio::select! {
             biased;
             connected = peer.connect(&self.config, &self.security) => connected,
+            error = peer.until_abandoned() => Err(error),
             () = until_closed(self.closed.subscribe()) => Err(Error::Closed),
         }
     }

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Notify};
 use tokio::time::Instant;
 
 use crate::Error;
 use crate::config::CommonConfig;
-use crate::net::{Backoff, Connection, ConnectionSecurity, dial};
+use crate::net::{Backoff, Connection, ConnectionSecurity, ResponseWait, dial};
 
 /// How long a broker counts as unresponsive after a connection attempt. This expires because the
 /// brokers that do respond may be partitioned from the cluster.
@@ -22,9 +22,11 @@ pub(super) struct Peer {
     connection: RwLock<Option<Arc<Connection>>>,
     closed: AtomicBool,
     /// The start of the last connection attempt, if it is pending, was cancelled, or timed out.
+    /// Or when the connection was abandoned.
     unresponsive_at: RwLock<Option<Instant>>,
     /// Held while connecting, so that callers share one attempt.
     reconnect_state: Mutex<ReconnectState>,
+    abandoned: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -41,6 +43,7 @@ impl Peer {
             closed: AtomicBool::new(false),
             unresponsive_at: RwLock::default(),
             reconnect_state: Mutex::default(),
+            abandoned: Notify::new(),
         }
     }
 
@@ -51,6 +54,34 @@ impl Peer {
     /// When the last connection attempt started, if that was recently and it got no response.
     pub(super) fn unresponsive_at(&self) -> Option<Instant> {
         self.unresponsive_at.read().filter(|started| started.elapsed() < UNRESPONSIVE_EXPIRY)
+    }
+
+    /// The wait for a response or for a connection, if there is one.
+    pub(super) fn response_wait(&self, config: &CommonConfig) -> Option<ResponseWait> {
+        if let Some(connection) = self.existing_connection() {
+            return connection.response_wait(config.request_timeout);
+        }
+        let started = self.unresponsive_at().filter(|_| self.reconnect_state.try_lock().is_err())?;
+        Some(ResponseWait { sent_at: started, expected_at: started, needs_leader: true })
+    }
+
+    /// Fails the pending requests and connection attempts, so that their callers look for another broker.
+    pub(super) fn abandon(&self) {
+        *self.unresponsive_at.write() = Some(Instant::now());
+        self.abandoned.notify_waiters();
+        if let Some(connection) = self.existing_connection() {
+            connection.fail(&self.abandoned_error());
+        }
+    }
+
+    pub(super) async fn until_abandoned(&self) -> Error {
+        self.abandoned.notified().await;
+        self.abandoned_error()
+    }
+
+    fn abandoned_error(&self) -> Error {
+        let reason = "does not respond, and the cluster has moved on".to_owned();
+        Error::Connection { address: self.address.clone(), reason }
     }
 
     /// Returns the open connection, or connects once the backoff has elapsed.

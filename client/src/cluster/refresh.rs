@@ -7,11 +7,13 @@ use std::time::Duration;
 use leat_protocol::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
 use leat_protocol::messages::{MetadataRequest, MetadataResponse};
 use leat_protocol::{ErrorCode, Str};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{Cluster, until_closed};
 use crate::Error;
+use crate::log_limit::warn_limited;
+use crate::random::watch;
 
 /// Runs until the cluster is closed or dropped.
 pub(super) async fn run(cluster: Weak<Cluster>, refresh_requested: Arc<Notify>, closed: watch::Receiver<bool>) {
@@ -24,6 +26,7 @@ pub(super) async fn run(cluster: Weak<Cluster>, refresh_requested: Arc<Notify>, 
 
 async fn refresh_loop(cluster: Weak<Cluster>, refresh_requested: &Notify) {
     let (mut failures, mut burst_count, mut previous_start) = (0, 0_u32, None::<Instant>);
+    let mut errors = 0;
     // Hold a strong reference only during a request, so that the cluster is dropped with its last
     // user.
     while let Some(cluster) = cluster.upgrade() {
@@ -45,9 +48,7 @@ async fn refresh_loop(cluster: Weak<Cluster>, refresh_requested: &Notify) {
         cluster.may_be_stale.store(!complete || burst_count > 0, Ordering::Relaxed);
         failures = if complete { 0 } else { failures + 1 };
         let error = result.err();
-        if let Some(error) = &error {
-            tracing::debug!(%error, "metadata could not be refreshed");
-        }
+        log_outage(&cluster, error.as_ref(), &mut errors);
         cluster.refreshes.send_modify(|status| {
             status.count += 1;
             status.error = error;
@@ -71,6 +72,23 @@ async fn refresh_loop(cluster: Weak<Cluster>, refresh_requested: &Notify) {
             () = requested_refresh => {}
             () = tokio::time::sleep_until(latest_refresh) => {}
         }
+    }
+}
+
+/// Logs the start and end of a series of `errors`. A single one is usually a broker that restarts,
+/// and `Cluster::connect` reports those before the first response.
+fn log_outage(cluster: &Cluster, error: Option<&Error>, errors: &mut u64) {
+    match error {
+        Some(error) if *errors > 0 => {
+            *errors += 1;
+            warn_limited!(cluster.log_limit, "", %error, "no broker returns metadata; retrying");
+        }
+        Some(error) => {
+            *errors = u64::from(!cluster.metadata().node_ids().is_empty());
+            tracing::debug!(%error, "metadata could not be refreshed");
+        }
+        None if std::mem::take(errors) > 1 => tracing::info!("the cluster is reachable again"),
+        None => {}
     }
 }
 
@@ -130,13 +148,13 @@ pub(crate) async fn fetch_metadata(
     names: Option<&[Str]>,
     allow_auto_create: bool,
 ) -> Result<MetadataResponse, Error> {
-    let connection = cluster.any_connection().await?;
     let topics = names.map(|names| {
         let to_topic = |name: &Str| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
         names.iter().map(to_topic).collect()
     });
     let request = MetadataRequest { topics, allow_auto_topic_creation: allow_auto_create, ..Default::default() };
-    let response = connection.call(&request, cluster.config.request_timeout).await?;
+    let (request, timeout) = (&request, cluster.config.request_timeout);
+    let response = cluster.query_any(|connection| async move { connection.call(request, timeout).await }).await?;
     if response.brokers.is_empty() {
         // A broker that has just started may not know the others, or itself, yet.
         return Err(Error::broker(ErrorCode::BROKER_NOT_AVAILABLE, None, "the cluster has no brokers yet"));

@@ -143,7 +143,8 @@ impl Value for GroupProtocol {
 
 table! {
     /// Builds a [`Consumer`](crate::Consumer).
-    pub struct ConsumerConfig with common: CommonConfig, assignors: Vec<Plugin<dyn PartitionAssignor>>;
+    pub struct ConsumerConfig with common: CommonConfig, assignors: Vec<Plugin<dyn PartitionAssignor>>,
+        fails_on_recreated_topic: bool;
 
     /// The consumer group. Its members share the partitions of their topics, and offsets are
     /// committed under its name.
@@ -159,7 +160,9 @@ table! {
     "group.remote.assignor", group_remote_assignor: String = String::new(), any, "";
     /// The assignors that this member supports, the preferred one first.
     "partition.assignment.strategy", partition_assignment_strategy: Vec<Assignor> = vec![Assignor::Range, Assignor::CooperativeSticky], |v| !v.is_empty(), "a list of range, roundrobin, sticky and cooperative-sticky";
-    /// The group removes a member that sends no heartbeat for this long.
+    /// The group removes a member that sends no heartbeat for this long. With `group.protocol=consumer`,
+    /// the broker sets that timeout, and this should equal it: it is how long the member returns
+    /// records without a response to its heartbeats.
     "session.timeout.ms", session_timeout: Duration = Duration::from_millis(45_000), |v| !v.is_zero() && v.as_millis() <= i32::MAX as u128, "a number of milliseconds of at least 1";
     /// How often the member sends a heartbeat.
     "heartbeat.interval.ms", heartbeat_interval: Duration = Duration::from_millis(3_000), |v| !v.is_zero(), "a number of milliseconds of at least 1";
@@ -199,7 +202,8 @@ table! {
     "allow.auto.create.topics", allow_auto_create_topics: bool = true, any, "";
     /// No fetch is sent while this many KiB are buffered. This is a librdkafka property; Java has
     /// no such limit. The default of 16 MiB is a quarter of librdkafka's: with more, a fetch buffer
-    /// is evicted from the CPU cache before the next fetch reuses it.
+    /// is evicted from the CPU cache before the next fetch reuses it. Beyond the limit, each split
+    /// partition is still fetched until it has an equal share of it.
     "queued.max.messages.kbytes", queued_max_kbytes: u32 = 16_384, |v| *v > 0, "a number of KiB of at least 1";
 }
 

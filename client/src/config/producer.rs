@@ -61,12 +61,13 @@ const DEFAULT_DELIVERY_TIMEOUT: Duration = Duration::from_millis(120_000);
 table! {
     /// Builds a [`Producer`](crate::Producer).
     pub struct ProducerConfig with common: CommonConfig, partitioner: Option<Plugin<dyn Partitioner>>,
-        trace_context_source: Option<Plugin<TraceContextSource>>;
+        trace_context_source: Option<Plugin<TraceContextSource>>, has_batch_size: bool;
 
     /// Which replicas must have a batch before it counts as delivered.
     "acks", acks: Acks = Acks::All, any, "";
-    /// The size in bytes at which a partition's batch is closed and sent.
-    "batch.size", batch_size: usize = 16_384, |v| *v <= 512 << 20, "a number of bytes from 0 to 536870912";
+    /// The size in bytes at which a partition's batch is closed and sent. If it is not set, the
+    /// batches of a busy topic [grow](crate#producing) to at most 1 MB.
+    "batch.size", batch_size [has_batch_size]: usize = 16_384, |v| *v <= 512 << 20, "a number of bytes from 0 to 536870912";
     /// How long a batch waits for more records before it is sent anyway.
     "linger.ms", linger: Duration = Duration::from_millis(5), any, "";
     /// The maximum bytes of records awaiting delivery. Further sends wait for buffer space.

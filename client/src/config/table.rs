@@ -3,17 +3,18 @@
 /// Generates a builder. Each row defines one property: `"name", field: Type = default, check,
 /// "valid values";` where `check` is a closure over `&Type`, or `any` with an empty string if every
 /// value of the type is valid. Keys that are not in the table are looked up in the `common` field.
-/// Fields listed after `common` are not properties and cannot be set by name.
+/// Fields listed after `common` are not properties and cannot be set by name. With
+/// `field [flag]`, setting the property also sets such a field to true.
 macro_rules! table {
     (
         $(#[$meta:meta])*
         pub struct $name:ident with $common:ident: $common_type:ty $(, $own:ident: $own_type:ty)*;
-        $( $(#[$doc:meta])* $key:literal, $field:ident: $type:ty = $default:expr, $check:expr, $right:literal; )*
+        $( $(#[$doc:meta])* $key:literal, $field:ident $([$is_set:ident])?: $type:ty = $default:expr, $check:expr, $right:literal; )*
     ) => {
         $crate::config::table::plain! {
             $(#[$meta])*
             pub struct $name with $common: $common_type $(, $own: $own_type)*;
-            $( $(#[$doc])* $key, $field: $type = $default, $check, $right; )*
+            $( $(#[$doc])* $key, $field $([$is_set])?: $type = $default, $check, $right; )*
         }
 
         impl $name {
@@ -49,6 +50,7 @@ macro_rules! table {
                 #[must_use]
                 pub fn $field(mut self, value: $type) -> Self {
                     self.$field = value;
+                    $( self.$is_set = true; )?
                     self
                 }
             )*
@@ -62,7 +64,7 @@ macro_rules! plain {
     (
         $(#[$meta:meta])*
         $vis:vis struct $name:ident $(with $common:ident: $common_type:ty $(, $own:ident: $own_type:ty)*)?;
-        $( $(#[$doc:meta])* $key:literal, $field:ident: $type:ty = $default:expr, $check:expr, $right:literal; )*
+        $( $(#[$doc:meta])* $key:literal, $field:ident $([$is_set:ident])?: $type:ty = $default:expr, $check:expr, $right:literal; )*
     ) => {
         $(#[$meta])*
         #[derive(Debug, Clone)]
@@ -97,6 +99,7 @@ macro_rules! plain {
                 match key {
                     $( $key => {
                         self.$field = $crate::config::table::parse::<$type>($key, value, $check, $right)?;
+                        $( self.$is_set = true; )?
                         Ok(())
                     } )*
                     _ => $crate::config::table::or_unknown!($( self.$common.put(key, value) )?),

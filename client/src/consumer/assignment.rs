@@ -18,15 +18,17 @@ impl Consumer {
         Ok(indexes.map(|partition| TopicPartition { topic: topic.name.clone(), partition }).collect())
     }
 
-    /// The id of a topic in the cached metadata.
-    pub(crate) fn cached_topic_id(&self, topic: &str) -> Option<crate::Uuid> {
-        Some(self.inner.cluster.metadata().topic(&Str::from(topic))?.as_ref().ok()?.id)
-    }
-
     /// Replaces the assignment with these partitions. Partitions that were already assigned keep
     /// their positions. New ones start at the committed offset of `group.id`, or else according to
     /// `auto.offset.reset`, unless [`seek`](Consumer::seek) is called first. This does not join the
     /// group, so other consumers may read the same partitions.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// consumer.assign(&consumer.partitions("orders").await?).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// The consumer is closed, or subscribed to topics.
@@ -75,7 +77,8 @@ impl Consumer {
     async fn check_manual_assignment(&self) -> Result<(), Error> {
         self.inner.check_open()?;
         let Some(group) = &self.inner.group else { return Ok(()) };
-        group.wait_until_left().await;
+        group.wait_until_left().await?;
+        self.inner.state.lock().check_panic()?;
         if group.is_subscribed() {
             let reason = "the consumer is subscribed to topics; unsubscribe before assigning partitions manually";
             return Err(Error::Invalid(reason.to_owned()));

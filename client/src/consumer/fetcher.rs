@@ -10,7 +10,6 @@ use std::time::Duration;
 use leat_protocol::messages::{FetchRequest, FetchResponse, PartitionData};
 use leat_protocol::records::{BatchHeader, split};
 use leat_protocol::{ErrorCode, Records, Str};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -21,7 +20,9 @@ use super::maintenance;
 use super::partition_state::FetchedPartition;
 use super::session::{PartitionFetch, Session};
 use crate::cluster::{Broker, ConnectionKind, Metadata, RefreshStatus, until_closed};
+use crate::log_limit::warn_limited;
 use crate::net::Connection;
+use crate::random::watch;
 use crate::{Error, TopicPartition};
 
 /// The first Fetch version with topic ids and, below, the first with fetch sessions.
@@ -81,8 +82,9 @@ impl Fetcher {
     pub(super) async fn run(mut self) {
         let closed = self.inner.closed.subscribe();
         tokio::select! {
-            () = self.fetch_loop() => {}
+            biased;
             () = until_closed(closed) => {}
+            () = self.fetch_loop() => {}
         }
         self.close_session();
         self.inner.state.lock().fetchers.remove(&self.node);
@@ -104,7 +106,9 @@ impl Fetcher {
             match self.fetch(&partitions, &requested).await {
                 Ok(()) => failures = 0,
                 Err(error) => {
-                    tracing::debug!(%error, node = self.node, "fetch failed");
+                    if failures > 0 {
+                        warn_limited!(self.inner.cluster.log_limit(), self.node, %error, broker = self.node, "fetches fail; retrying");
+                    }
                     self.session.reset();
                     self.inner.state.lock().clear_preferred_replica(self.node);
                     self.inner.notify_changed();
@@ -137,6 +141,7 @@ impl Fetcher {
             }
         };
         tokio::select! {
+            biased;
             changed = self.state_changes.changed() => changed.is_ok(),
             refreshed = self.metadata_refreshes.changed() => refreshed.is_ok(),
             () = retry_due => true,
@@ -153,8 +158,14 @@ impl Fetcher {
             self.session.reset();
         }
         let session_request = self.session.request(partitions, version >= FETCH_TOPIC_IDS_MIN_VERSION);
+        let is_partial = {
+            let state = self.inner.state.lock();
+            state.has_streams && !state.has_capacity(config)
+        };
+        // The readers that this fetch omits will soon need the connection.
+        let max_wait = if is_partial { config.fetch_max_wait.min(STALE_FETCH_GRACE) } else { config.fetch_max_wait };
         let request = FetchRequest {
-            max_wait_ms: i32::try_from(config.fetch_max_wait.as_millis()).unwrap_or(i32::MAX),
+            max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
             min_bytes: config.fetch_min_bytes,
             max_bytes: self.fetch_size.bytes(session_request.epoch > 0),
             isolation_level: config.isolation_level.wire(),
@@ -170,7 +181,7 @@ impl Fetcher {
         let mut call: InFlightFetch =
             Box::pin(async move { call_connection.call_version(&request, version, timeout).await });
         let Some(response) =
-            await_response(&mut call, &mut self.state_changes, &self.inner, self.node, requested).await
+            await_response(&mut call, &mut self.state_changes, &self.inner, self.node, requested, is_partial).await
         else {
             self.abandon_fetch(call, connection).await;
             return Ok(());
@@ -335,18 +346,17 @@ fn close_session(connection: &Connection, session_id: i32, timeout: Duration) {
     }
 }
 
-/// Returns the partitions to fetch from this broker now; none while the buffer is full.
+/// Returns the partitions to fetch from this broker now.
 fn to_fetch(inner: &Inner, node: i32, now: Instant) -> (Vec<PartitionFetch>, RequestedOffsets) {
     let metadata = inner.cluster.metadata();
     let state = inner.state.lock();
     let (mut to_fetch, mut requested) = (Vec::new(), RequestedOffsets::new());
-    if !state.has_capacity(&inner.config) {
-        return (to_fetch, requested);
-    }
-    for (partition, partition_state) in state.fetchable(now) {
+    let full_readers = state.full_readers(&inner.config);
+    for (partition, partition_state) in state.fetchable(now).filter(|(_, it)| !full_readers.contains(&it.stream_id)) {
         let Some(Ok(topic)) = metadata.topic(&partition.topic) else { continue };
         let Some(partition_metadata) = topic.partitions.get(partition.partition as usize) else { continue };
         if partition_state.broker_id(partition_metadata.leader, now) != node
+            || !partition_state.belongs_to(topic.id)
             || !partition_state.is_validated(partition_metadata.leader_epoch)
         {
             continue;
@@ -372,6 +382,7 @@ async fn await_response(
     inner: &Inner,
     node: i32,
     requested: &RequestedOffsets,
+    is_partial: bool,
 ) -> Option<Result<FetchResponse, Error>> {
     loop {
         tokio::select! {
@@ -379,7 +390,8 @@ async fn await_response(
             response = &mut *call => return Some(response),
             Ok(()) = state_changes.changed() => {}
         }
-        if is_stale(inner, node, requested) {
+        // A partial fetch does not wait long anyway.
+        if !is_partial && is_stale(inner, node, requested) {
             let late_response = tokio::time::timeout(STALE_FETCH_GRACE, &mut *call).await;
             return late_response.ok();
         }

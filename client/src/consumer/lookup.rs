@@ -7,9 +7,14 @@ use leat_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderPartit
 use crate::cluster::{Cluster, ConnectionKind};
 use crate::leaders::{self, LeaderResults, PartitionQuery};
 use crate::offsets::{self, Query};
-use crate::{Consumer, Error, TopicPartition};
+use crate::{Consumer, Error, IsolationLevel, TopicPartition};
 
 impl Consumer {
+    /// Returns the consumer's `isolation.level`, which decides where its logs end.
+    pub fn isolation_level(&self) -> IsolationLevel {
+        self.inner.config.isolation_level
+    }
+
     /// Returns the log start offsets of these partitions.
     ///
     /// # Errors

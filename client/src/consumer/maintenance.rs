@@ -1,7 +1,7 @@
 //! The task that keeps positions valid: it resolves start offsets, validates positions after leader
 //! changes (KIP-320), and starts fetchers.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,14 +16,18 @@ use super::start_offsets::{reset_start, resolve};
 use super::{Inner, Start};
 use crate::cluster::{ConnectionKind, until_closed};
 use crate::committed;
+use crate::log_limit::warn_limited;
+use crate::net::Connection;
 use crate::{CommittedOffset, Error, OffsetReset, TopicPartition};
 
 /// Runs until the consumer is closed.
 pub(super) async fn run(inner: Arc<Inner>) {
     let closed = inner.closed.subscribe();
     tokio::select! {
-        () = maintenance_loop(&inner) => {}
+        biased;
         () = until_closed(closed) => {}
+        () = super::topics::follow(&inner) => {}
+        () = maintenance_loop(&inner) => {}
     }
 }
 
@@ -38,7 +42,7 @@ async fn maintenance_loop(inner: &Arc<Inner>) {
         state_changes.borrow_and_update();
         let refresh_error = refreshes.borrow_and_update().error.clone();
         if let Some(error @ Error::Authentication { .. }) = refresh_error {
-            inner.state.lock().set_group_error(error, false);
+            inner.state.lock().set_group_error(error);
             inner.records_available.notify_waiters();
         }
         let all_committed_loaded = load_committed_offsets(inner).await;
@@ -59,6 +63,7 @@ async fn maintenance_loop(inner: &Arc<Inner>) {
             }
         };
         tokio::select! {
+            biased;
             _ = state_changes.changed() => {}
             _ = refreshes.changed() => {}
             () = refresh_due => {
@@ -91,6 +96,9 @@ async fn load_committed_offsets(inner: &Arc<Inner>) -> bool {
                 let offset = offset.map(|committed| (committed.offset, committed.leader_epoch));
                 let start = reset_start(inner.config.auto_offset_reset);
                 state.apply_committed(&partition, generation, offset, start);
+                if let Some(start) = state.partitions.get(&partition).and_then(|state| state.start) {
+                    tracing::info!(%partition, ?start, "no committed offset; the position is reset");
+                }
                 changed = true;
             }
             Err(error) if error.is_retryable() => all_loaded = false,
@@ -116,10 +124,10 @@ async fn fetch_committed(
 ) -> Result<committed::ResultsByPartition<Option<CommittedOffset>>, Error> {
     let coordinator = &group.coordinator;
     let timeout = inner.config.common.request_timeout;
-    let connection = coordinator.connection(ConnectionKind::General).await?;
-    let results = committed::fetch(&connection, timeout, coordinator.group(), Some(partitions), true).await;
-    coordinator.invalidate_on_error(results.as_ref().err());
-    results
+    let attempt = |connection: Arc<Connection>| async move {
+        committed::fetch(&connection, timeout, coordinator.group(), Some(partitions), true).await
+    };
+    coordinator.attempt(ConnectionKind::General, attempt).await
 }
 
 /// A partition whose start position is unresolved, with its generation and that start position.
@@ -128,7 +136,7 @@ type PendingStart = (TopicPartition, u64, Start);
 /// Resolves start positions to offsets, separately for each leader, so that a slow leader does not
 /// delay the others. Returns false if some are still unresolved.
 async fn resolve_starts(inner: &Arc<Inner>) -> bool {
-    let mut by_leader: HashMap<i32, Vec<PendingStart>> = HashMap::new();
+    let mut by_leader: BTreeMap<i32, Vec<PendingStart>> = BTreeMap::new();
     let mut all_resolved = true;
     for (partition, partition_state) in &inner.state.lock().partitions {
         let Some(start) = partition_state.start else { continue };
@@ -194,7 +202,7 @@ fn start_fetchers(inner: &Arc<Inner>) -> bool {
 /// Validates positions against the new leader's log, for partitions whose leader has changed since
 /// they were fetched. Returns false if a validation failed and has to be retried.
 async fn validate_positions(inner: &Arc<Inner>) -> bool {
-    let mut by_leader: HashMap<i32, Vec<EpochCheck>> = HashMap::new();
+    let mut by_leader: BTreeMap<i32, Vec<EpochCheck>> = BTreeMap::new();
     {
         let mut state = inner.state.lock();
         for (partition, partition_state) in &mut state.partitions {
@@ -329,6 +337,10 @@ fn apply_offset_reset(inner: &Inner, partition: &TopicPartition, generation: u64
                 state.partitions.get_mut(partition).filter(|partition_state| partition_state.generation == generation)
             {
                 partition_state.start = Some(start);
+                warn_limited!(
+                    inner.cluster.log_limit(), partition, %partition, offset, to = ?start,
+                    "the position is out of range, and is reset by auto.offset.reset; records may be skipped or repeated"
+                );
             }
             drop(state);
             inner.notify_changed();

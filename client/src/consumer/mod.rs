@@ -23,13 +23,16 @@ mod group;
 mod lookup;
 mod maintenance;
 mod partition_state;
+mod poll;
 mod positions;
+mod processed;
 mod record;
 mod rewind;
 mod session;
 mod split;
 mod start_offsets;
 mod state;
+mod topics;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,8 +43,7 @@ use futures_util::Stream;
 use futures_util::stream;
 use leat_protocol::Str;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
+use tokio::sync::Notify;
 
 pub(crate) use chunk::Chunk;
 pub use group::{Commit, PartitionAssignor, RebalanceListener, SubscribedTopics, Subscriber};
@@ -49,25 +51,49 @@ pub use record::{ConsumerRecord, Header, Start, TimestampType};
 pub use split::PartitionStream;
 
 use crate::cluster::Cluster;
-use crate::trace::spans;
+use crate::random::watch;
 use crate::{ConsumerConfig, Error, TopicPartition};
-use chunk::DrainStatus;
 use counters::Counters;
 use group::Group;
 use start_offsets::reset_start;
 use state::State;
 
-/// Initial capacity for a poll's records; it grows if `max.poll.records` is larger.
-const POLL_INITIAL_CAPACITY: usize = 1024;
-
-/// `recv` waits indefinitely, by polling repeatedly with this timeout.
-const RECV_POLL_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// How long `close` waits for the last commit and for leaving the group, as in Java.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Reads records from the partitions assigned to it. All methods take `&self`; share it by
 /// reference or in an `Arc`.
+///
+/// ```no_run
+/// # use leat_client::*;
+/// # async fn guide() -> Result<(), Error> {
+/// let consumer = Consumer::builder().bootstrap("localhost:9092").group("billing").build().await?;
+/// consumer.subscribe(&["orders"]).await?;
+/// println!("{:?}", consumer.recv().await?.value);
+/// consumer.try_close().await?;
+/// # Ok(()) }
+/// ```
+///
+/// # Guarantees
+///
+/// These hold alike for [`poll`](Self::poll), [`recv`](Self::recv), [`stream`](Self::stream) and
+/// [`split`](Self::split), and for all rebalance protocols.
+///
+/// - **A group member returns records only of partitions that it owns.** It returns none once it
+///   has left or was removed, and none while the coordinator could have removed it: when no
+///   heartbeat has succeeded for `session.timeout.ms`, or for `max.poll.interval.ms` if that is less.
+///   With `group.protocol=consumer`, set `session.timeout.ms` if the broker's is not 45 s. A member
+///   that an administrator removes, or another with its `group.instance.id`, notices at its next heartbeat.
+/// - **It commits positions only for partitions that it still owns**, even if a commit is retried
+///   after a rebalance. Only [`commit_offsets`](Self::commit_offsets) can commit other partitions.
+/// - **An automatic commit covers only processed records.** A record counts as processed when the
+///   application polls again, commits, unsubscribes or closes; that of a split partition when its
+///   stream is polled again. If you buffer records, pass them to other tasks, or poll or close from
+///   several tasks, disable `enable.auto.offset.store` and [store them](Self::store_records) yourself.
+/// - **A [callback](RebalanceListener) runs to its end, once.** A panic in it is a fatal
+///   [`Error::Panicked`] of every later poll and commit, and of [`try_close`](Self::try_close).
+/// - **A position belongs to a topic id.** If the topic of an assigned partition is deleted and
+///   created again, the consumer logs that and reads the new one from its start. With
+///   `auto.offset.reset=none`, polls fail until a seek. A broker without topic ids in OffsetCommit
+///   (version 10) can still store an old position before the consumer has noticed. Records have no
+///   topic id, so finish those of a deleted topic before you store offsets of the new one.
 #[derive(Debug)]
 pub struct Consumer {
     inner: Arc<Inner>,
@@ -140,21 +166,41 @@ impl Consumer {
     /// vector if no record arrives within `timeout`. Cancel safe: dropping the future loses no
     /// records.
     ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # use std::time::Duration;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// for record in consumer.poll(Duration::from_secs(1)).await? {
+    ///     println!("{}-{} at {}", record.topic, record.partition, record.offset);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// A partition cannot be read: it has no offset to start from, its data is corrupt, or access
     /// is denied. Poll again to read the other partitions. Transient errors are retried internally
-    /// and never returned.
+    /// and logged, but never returned. After a [fatal](Error::is_fatal) error, close the consumer.
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>, Error> {
         self.inner.poll(self.inner.config.max_poll_records, timeout).await
     }
 
     /// Waits for the next record. Cancel safe: dropping the future loses no record.
     ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// tokio::select! {
+    ///     record = consumer.recv() => println!("{:?}", record?.value),
+    ///     _ = tokio::signal::ctrl_c() => consumer.try_close().await?,
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// Same as [`poll`](Consumer::poll), or [`Error::Closed`].
     pub async fn recv(&self) -> Result<ConsumerRecord, Error> {
         loop {
-            if let Some(record) = self.inner.poll(1, RECV_POLL_TIMEOUT).await?.pop() {
+            if let Some(record) = self.inner.poll(1, Duration::MAX).await?.pop() {
                 return Ok(record);
             }
         }
@@ -163,6 +209,18 @@ impl Consumer {
     /// Returns the records as a stream that ends when the consumer is closed. An error does not end
     /// it. Each `next` polls for one record, so the position is just after the last record that the
     /// stream returned, and another stream or poll continues from there.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// use futures_util::TryStreamExt as _;
+    ///
+    /// let mut records = consumer.stream();
+    /// while let Some(record) = records.try_next().await? {
+    ///     println!("{:?}", record.value);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn stream(&self) -> impl Stream<Item = Result<ConsumerRecord, Error>> + Send + Unpin + '_ {
         Box::pin(stream::unfold((), move |()| async move {
             match self.recv().await {
@@ -184,14 +242,33 @@ impl Consumer {
     /// Like [`close`](Self::close). The consumer is closed in any case, and a repeated call returns the
     /// same outcome.
     ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// if let Err(error) = consumer.try_close().await {
+    ///     eprintln!("the last records will be delivered again: {error}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
-    /// The final commit of `enable.auto.commit` failed, or committing and leaving took more than 30 s.
+    /// The final commit of `enable.auto.commit` failed, a callback has panicked, or committing and
+    /// leaving took more than 30 s. The time in a [`RebalanceListener`] does not count, and has no limit.
     /// The group may then receive the records since the previous commit again. A member that has already
     /// lost its partitions has nothing to commit, which is not an error.
     pub async fn try_close(&self) -> Result<(), Error> {
+        if !self.inner.closing.load(Ordering::Acquire) {
+            self.inner.state.lock().finish_callers_records();
+        }
         self.inner.stop_polls();
         let inner = self.inner.clone();
-        let closed = self.inner.cluster.run_to_completion(async move { inner.shutdown().await });
+        let shutdown = async move { inner.shutdown().await };
+        if self.inner.group.as_ref().is_some_and(|group| group.is_in_callback()) {
+            // The shutdown waits for the callback.
+            tokio::spawn(shutdown);
+            return Ok(());
+        }
+        let closed = self.inner.cluster.run_to_completion(shutdown);
         // This fails only if the runtime has shut down, and all tasks with it.
         closed.await?;
         self.inner.close_error.get().cloned().map_or(Ok(()), Err)
@@ -226,12 +303,6 @@ impl Inner {
         if *self.closed.borrow() { Err(Error::Closed) } else { Ok(()) }
     }
 
-    /// Reports a poll to the group, if any. Returns whether records can be returned now, rather
-    /// than after a rebalance.
-    fn can_drain(&self) -> bool {
-        self.group.as_ref().is_none_or(|group| group.on_poll(self))
-    }
-
     /// Replaces the assignment with these partitions.
     fn replace_assignment(&self, partitions: &[TopicPartition]) {
         let topics: BTreeSet<Str> = partitions.iter().map(|partition| partition.topic.clone()).collect();
@@ -262,12 +333,8 @@ impl Inner {
 
     /// Leaves the group, then stops all tasks and closes the connections.
     async fn shutdown(&self) {
-        if let Some(group) = self.group.as_ref().filter(|_| self.check_open().is_ok())
-            && tokio::time::timeout(LEAVE_TIMEOUT, group.close(self)).await.is_err()
-        {
-            let error = Error::timeout("committing and leaving the group", LEAVE_TIMEOUT, None);
-            tracing::warn!(%error, "the consumer was not closed cleanly");
-            self.record_close_error(error);
+        if let Some(group) = self.group.as_ref().filter(|_| self.check_open().is_ok()) {
+            group.close(self).await;
         }
         let mut state_changes = self.state_changes.subscribe();
         self.close();
@@ -284,69 +351,6 @@ impl Inner {
     /// Wakes the maintenance task and the fetchers to recheck the state.
     fn notify_changed(&self) {
         self.state_changes.send_modify(|count| *count = count.wrapping_add(1));
-    }
-
-    /// Waits at most `timeout` for records from partitions that have no dedicated stream.
-    async fn poll(&self, max_records: usize, timeout: Duration) -> Result<Vec<ConsumerRecord>, Error> {
-        let span = spans::poll(&self.config.group_id, &self.config.common.client_id);
-        let result = self.wait_for_records(max_records, timeout).await;
-        spans::record_poll(&span, &result);
-        result
-    }
-
-    async fn wait_for_records(&self, max_records: usize, timeout: Duration) -> Result<Vec<ConsumerRecord>, Error> {
-        let deadline = Instant::now() + timeout;
-        // Yield periodically, so that an application that always finds records does not starve the
-        // fetchers.
-        tokio::task::coop::consume_budget().await;
-        loop {
-            let records_available = self.records_available.notified();
-            if self.closing.load(Ordering::Acquire) {
-                return Err(Error::Closed);
-            }
-            if self.can_drain() {
-                let _poll_guard = self.poll_lock.lock();
-                let records = self.drain(None, max_records)?;
-                if !records.is_empty() {
-                    return Ok(records);
-                }
-            }
-            // A poll that waits is still polling, so it has to renew `max.poll.interval.ms`.
-            let wake_at = deadline.min(Instant::now() + self.config.max_poll_interval / 4);
-            if tokio::time::timeout_at(wake_at, records_available).await.is_err() && wake_at == deadline {
-                return Ok(Vec::new());
-            }
-        }
-    }
-
-    /// Decodes up to `max_records` buffered records: from one partition, or from all that have no
-    /// dedicated stream (see [`Consumer::split`]).
-    fn drain(&self, partition: Option<&TopicPartition>, max_records: usize) -> Result<Vec<ConsumerRecord>, Error> {
-        let mut records = Vec::new();
-        while records.len() < max_records {
-            let Some(mut chunk) = self.state.lock().next_chunk(partition) else { break };
-            let len_before_chunk = records.len();
-            records.reserve(max_records.min(POLL_INITIAL_CAPACITY).saturating_sub(len_before_chunk));
-            let drain_result = chunk.drain(&mut records, max_records, &self.config);
-            let is_chunk_finished = !matches!(drain_result, Ok(DrainStatus::Partial));
-            let mut state = self.state.lock();
-            let had_capacity = state.has_capacity(&self.config);
-            let is_generation_current = state.finish_drain(chunk, is_chunk_finished, drain_result.as_ref().err());
-            if !is_generation_current {
-                records.truncate(len_before_chunk);
-            }
-            if is_chunk_finished && (!had_capacity || drain_result.is_err()) && state.has_capacity(&self.config) {
-                drop(state);
-                self.notify_changed();
-            }
-        }
-        if records.is_empty()
-            && let Some(error) = self.state.lock().next_error(partition)
-        {
-            return Err(error);
-        }
-        self.counters.records.fetch_add(records.len() as u64, Ordering::Relaxed);
-        Ok(records)
     }
 }
 

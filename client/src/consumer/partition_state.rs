@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use leat_protocol::Str;
+use leat_protocol::Uuid;
 use tokio::time::Instant;
 
 use super::Start;
 use super::chunk::Chunk;
+use super::processed::{TaskId, Unprocessed};
 use crate::{CommittedOffset, Error, IsolationLevel, TopicPartition};
 
 const STORAGE_WARNING_DELAY: Duration = Duration::from_secs(2);
@@ -18,6 +19,16 @@ pub(super) struct PartitionState {
     /// A local counter, unrelated to the group's generation. It changes with every seek, and data
     /// fetched under another value is dropped.
     pub(super) generation: u64,
+    /// Differs each time the partition is assigned. A member's commit is valid for one assignment.
+    pub(super) assignment_id: u64,
+    /// The topic that all offsets here belong to; nil until metadata has named it.
+    pub(super) topic_id: Uuid,
+    /// The last position in a deleted topic of the same name.
+    pub(super) deleted_topic_position: Option<i64>,
+    /// The records of the poll with this number. They are processed once `State::poll_number` differs.
+    pub(super) polled: Option<Unprocessed<u64>>,
+    /// The record that the partition's stream has returned to this task.
+    pub(super) streamed: Option<Unprocessed<TaskId>>,
     /// Where to start reading, until that is resolved to an offset.
     pub(super) start: Option<Start>,
     /// Whether the committed offset has to be fetched before the partition can be read.
@@ -88,6 +99,11 @@ impl PartitionState {
     pub(super) fn new(generation: u64) -> Self {
         Self {
             generation,
+            assignment_id: generation,
+            topic_id: Uuid::nil(),
+            deleted_topic_position: None,
+            polled: None,
+            streamed: None,
             start: None,
             awaits_committed_offset: false,
             position: None,
@@ -128,6 +144,11 @@ impl PartitionState {
     /// Returns this partition's state after a seek to `offset`.
     pub(super) fn repositioned(&self, generation: u64, offset: i64) -> Self {
         Self {
+            assignment_id: self.assignment_id,
+            topic_id: self.topic_id,
+            deleted_topic_position: self.deleted_topic_position,
+            polled: self.polled.filter(|polled| polled.offset < offset),
+            streamed: self.streamed.filter(|streamed| streamed.offset < offset),
             position: Some(offset),
             fetch_offset: offset,
             validated_epoch: self.validated_epoch,
@@ -140,13 +161,9 @@ impl PartitionState {
         }
     }
 
-    /// The offset to commit: the position, unless the application stores offsets itself.
-    pub(super) fn offset_to_commit(&self, uses_stored_offsets: bool) -> Option<CommittedOffset> {
-        if uses_stored_offsets {
-            return self.stored_offset.clone();
-        }
-        let offset = self.position.filter(|_| self.start.is_none())?;
-        Some(CommittedOffset { offset, leader_epoch: self.position_epoch, metadata: Str::new() })
+    /// Whether the offsets belong to the topic with this id. Old brokers report no ids.
+    pub(super) fn belongs_to(&self, topic_id: Uuid) -> bool {
+        self.topic_id == topic_id || topic_id.is_nil()
     }
 
     /// The number of offsets left to consume, as of the last fetch.

@@ -10,6 +10,13 @@ impl Consumer {
     /// Sets a partition's position. It is resolved before this returns: with [`Start::Latest`],
     /// everything produced afterwards will be read.
     ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// consumer.seek(&TopicPartition::new("orders", 0), Start::Offset(1200)).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The partition is not assigned, or its offsets could not be fetched within
     /// `default.api.timeout.ms`.
@@ -18,6 +25,13 @@ impl Consumer {
     }
 
     /// Seeks all assigned partitions, batching the requests to each broker.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// consumer.seek_all(Start::Timestamp(1_767_225_600_000)).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// Same as [`seek`](Consumer::seek), or no partition is assigned. In a group, partitions are
@@ -57,6 +71,7 @@ impl Consumer {
             // A session whose abort is still in progress must not undo the application's seek.
             if let Some(partition_state) = state.partitions.get_mut(partition) {
                 partition_state.rewind_offset = None;
+                partition_state.deleted_topic_position = None;
             }
         }
         drop(state);
@@ -101,6 +116,17 @@ impl Consumer {
 
     /// Stops returning records from these partitions until they are resumed. Their positions are
     /// unchanged.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # use std::time::Duration;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// consumer.pause(&consumer.assignment());
+    /// // Polls keep the member in its group meanwhile.
+    /// let of_new_partitions = consumer.poll(Duration::from_secs(10)).await?;
+    /// consumer.resume(&consumer.paused());
+    /// # Ok(()) }
+    /// ```
     pub fn pause(&self, partitions: &[TopicPartition]) {
         self.inner.state.lock().pause(partitions, &self.inner.config);
         self.inner.notify_changed();

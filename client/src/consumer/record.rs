@@ -6,6 +6,14 @@ pub use leat_protocol::records::{Header, TimestampType};
 
 /// A consumed record. The key, value and header values are slices of the fetch response. Retaining
 /// one keeps the whole response in memory, so copy long-lived data.
+///
+/// ```no_run
+/// # use leat_client::*;
+/// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+/// let record = consumer.recv().await?;
+/// println!("{:?} from {:?}", record.value_str(), record.header("origin"));
+/// # Ok(()) }
+/// ```
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConsumerRecord {
     pub topic: Str,

@@ -3,18 +3,20 @@
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _};
 
+use super::poll::Reader;
 use super::{Consumer, ConsumerRecord, Inner, not_assigned};
 use crate::{Error, TopicPartition};
 
 /// A stream of one partition's records, returned by [`Consumer::split`] for use in a separate task.
 /// It ends when the partition is no longer assigned. If it is dropped earlier, polls return the
-/// partition's records again.
+/// partition's next records. With a `group.id`, if a worker task ends or is aborted with a record that
+/// does not [count as processed](Consumer::split), they begin with that record.
 pub struct PartitionStream {
     records: BoxStream<'static, Result<ConsumerRecord, Error>>,
     source: Source,
@@ -30,13 +32,26 @@ struct Source {
 
 impl Consumer {
     /// Splits a partition off from polls and returns its records as a stream. The stream can be
-    /// moved to a separate task, so that a slow partition does not delay the others. As with polls,
-    /// a record counts as processed once the stream has returned it, unless
-    /// `enable.auto.offset.store` is disabled and the application stores offsets itself.
+    /// moved to a separate task, so that a slow partition does not delay the others.
+    ///
+    /// A record counts as processed when the stream is polled again, or when the task that received
+    /// it commits or closes. A rebalance does not wait for that record, so the next owner may get it too.
     ///
     /// In a group, the application must keep polling even if all partitions are split, because
     /// rebalances take effect during polls. A partition that is reassigned after a rebalance has to
     /// be split again.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// use futures_util::StreamExt as _;
+    ///
+    /// for partition in consumer.assignment() {
+    ///     let records = consumer.split(&partition)?;
+    ///     tokio::spawn(records.for_each(|record| async move { println!("{record:?}") }));
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// The partition is not assigned, or is already split.
@@ -54,36 +69,19 @@ impl Consumer {
         let stream_id =
             stream_id.ok_or_else(|| Error::Invalid(format!("partition {partition} is already split into a stream")))?;
         let source = Source { inner: self.inner.clone(), partition: partition.clone(), stream_id };
-        let records = stream::unfold(source.clone(), async |source| {
-            let next = source.next().await?;
-            Some((next, source))
+        let records = stream::unfold(Some(source.clone()), async |source| {
+            let source = source?;
+            let reader = Reader::Stream(&source.partition, source.stream_id);
+            match source.inner.read(reader, 1, Duration::MAX).await {
+                Ok(mut records) => Some((Ok(records.pop()?), Some(source))),
+                Err(Error::Closed) => None,
+                Err(error) if error.is_fatal() => Some((Err(error), None)),
+                Err(error) => Some((Err(error), Some(source))),
+            }
         });
-        Ok(PartitionStream { records: records.boxed(), source })
-    }
-}
-
-impl Source {
-    /// Returns the next record, or `None` once the partition is no longer assigned.
-    async fn next(&self) -> Option<Result<ConsumerRecord, Error>> {
-        tokio::task::coop::consume_budget().await;
-        loop {
-            let records_available = self.inner.records_available.notified();
-            let is_split = self.inner.state.lock().is_split(&self.partition, self.stream_id);
-            if !is_split || self.inner.closing.load(Ordering::Acquire) {
-                return None;
-            }
-            if self.inner.group.as_ref().is_none_or(|group| group.can_return_records()) {
-                match self.inner.drain(Some(&self.partition), 1) {
-                    Ok(mut records) => {
-                        if let Some(record) = records.pop() {
-                            return Some(Ok(record));
-                        }
-                    }
-                    Err(error) => return Some(Err(error)),
-                }
-            }
-            records_available.await;
-        }
+        // The partition now has a share of the buffer.
+        self.inner.notify_changed();
+        Ok(PartitionStream { records: records.fuse().boxed(), source })
     }
 }
 
@@ -98,7 +96,8 @@ impl Stream for PartitionStream {
 impl Drop for PartitionStream {
     fn drop(&mut self) {
         let Source { inner, partition, stream_id } = &self.source;
-        inner.state.lock().unsplit(partition, *stream_id);
+        inner.state.lock().unsplit(partition, *stream_id, inner.group.is_some());
+        inner.notify_changed();
         inner.records_available.notify_waiters();
     }
 }

@@ -1,30 +1,42 @@
 //! The consumer's partition state and fetch buffer. Does no I/O; guarded by one briefly held lock.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
+use leat_protocol::{Str, Uuid};
 use tokio::time::Instant;
 
+use super::Start;
 use super::chunk::Chunk;
 use super::partition_state::{EndOffsets, FetchedPartition, PartitionState};
-use super::{Start, not_assigned};
-use crate::{CommittedOffset, ConsumerConfig, Error, IsolationLevel, TopicPartition};
+use super::processed::TaskId;
+use crate::random::RandomState;
+use crate::{ConsumerConfig, Error, IsolationLevel, TopicPartition};
 
 /// The backoff before corrupt data is refetched.
 const CORRUPTION_BACKOFF: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    pub(super) partitions: HashMap<TopicPartition, PartitionState>,
+    pub(super) partitions: HashMap<TopicPartition, PartitionState, RandomState>,
+    /// Counts the polls, and the other calls which imply that the records of polls are processed.
+    pub(super) poll_number: u64,
+    pub(super) poll_task: TaskId,
+    /// The task that last polled each stream, by stream id.
+    pub(super) stream_tasks: BTreeMap<u64, TaskId>,
+    /// The id that each topic had when the group first assigned it, since the last subscription.
+    pub(super) first_topic_ids: HashMap<Str, Uuid>,
     chunks: VecDeque<Chunk>,
     /// The bytes in `chunks`, plus those of chunks that a poll has taken out to decode.
     buffered_bytes: usize,
     /// Bytes in `chunks` of paused partitions. They do not count against the buffer limit.
     paused_bytes: usize,
     errors: VecDeque<(TopicPartition, Error)>,
-    /// The error that keeps the consumer out of its group, and whether it is fatal.
-    group_error: Option<(Error, bool)>,
+    /// The error that keeps the consumer out of its group.
+    group_error: Option<Error>,
     last_generation: u64,
+    /// Whether any partition has ever been split.
+    pub(super) has_streams: bool,
     /// The brokers that have a running fetcher.
     pub(super) fetchers: BTreeSet<i32>,
 }
@@ -89,7 +101,9 @@ impl State {
         match committed {
             None => {
                 partition_state.awaits_committed_offset = false;
-                partition_state.start_at(partition, start);
+                let is_recreated = partition_state.deleted_topic_position.is_some();
+                partition_state
+                    .start_at(partition, start.map(|start| if is_recreated { Start::Earliest } else { start }));
             }
             Some((offset, epoch)) => {
                 self.seek(partition, offset);
@@ -102,34 +116,25 @@ impl State {
         }
     }
 
-    /// Returns the offsets to commit now, each with the leader epoch of the preceding record.
-    pub(super) fn offsets_to_commit(&self, config: &ConsumerConfig) -> HashMap<TopicPartition, CommittedOffset> {
-        let uses_stored_offsets = !config.enable_auto_offset_store;
-        let partition_states = self.partitions.iter();
-        partition_states
-            .filter_map(|(partition, partition_state)| {
-                Some((partition.clone(), partition_state.offset_to_commit(uses_stored_offsets)?))
-            })
-            .collect()
-    }
-
-    /// Stores offsets for the next commit.
-    pub(super) fn store(&mut self, offsets: HashMap<TopicPartition, CommittedOffset>) -> Result<(), Error> {
-        if let Some(unassigned) = offsets.keys().find(|partition| !self.is_assigned(partition)) {
-            return Err(not_assigned(unassigned));
-        }
-        for (partition, offset) in offsets {
-            if let Some(partition_state) = self.partitions.get_mut(&partition) {
-                partition_state.stored_offset = Some(offset);
-            }
-        }
-        Ok(())
-    }
-
     /// Records why the consumer is not in its group. `poll` returns the error once, or every time
     /// if it is fatal.
-    pub(super) fn set_group_error(&mut self, error: Error, fatal: bool) {
-        self.group_error = Some((error, fatal));
+    pub(super) fn set_group_error(&mut self, error: Error) {
+        if self.check_panic().is_ok() && (error.is_fatal() || self.fatal_group_error().is_none()) {
+            self.group_error = Some(error);
+        }
+    }
+
+    pub(super) fn fatal_group_error(&self) -> Option<Error> {
+        self.group_error.clone().filter(Error::is_fatal)
+    }
+
+    /// Fails for good once a callback has panicked.
+    pub(super) fn check_panic(&self) -> Result<(), Error> {
+        self.group_error.clone().filter(|error| matches!(error, Error::Panicked { .. })).map_or(Ok(()), Err)
+    }
+
+    pub(super) fn next_group_error(&mut self) -> Option<Error> {
+        self.fatal_group_error().or_else(|| self.group_error.take())
     }
 
     pub(super) fn clear_group_error(&mut self) {
@@ -162,6 +167,16 @@ impl State {
             *partition_state = partition_state.repositioned(generation, offset);
         }
         self.drop_stale_chunks();
+    }
+
+    /// Forgets a partition's offsets and buffered records, and returns its new state.
+    pub(super) fn clear_offsets(&mut self, partition: &TopicPartition) -> Option<&mut PartitionState> {
+        self.last_generation += 1;
+        let state = self.partitions.get_mut(partition)?;
+        let PartitionState { assignment_id, paused, stream_id, .. } = *state;
+        *state = PartitionState { assignment_id, paused, stream_id, ..PartitionState::new(self.last_generation) };
+        self.drop_stale_chunks();
+        self.partitions.get_mut(partition)
     }
 
     /// Like [`State::seek`], unless there has been a seek since `generation`.
@@ -257,6 +272,26 @@ impl State {
         self.buffered_bytes - self.paused_bytes < buffer_limit(config)
     }
 
+    /// Returns the readers for which nothing is fetched now: stream ids, and `None` for the polls.
+    /// Once the buffer is full, each reader can still fill an equal share of it, so that a slow one
+    /// does not starve the others.
+    pub(super) fn full_readers(&self, config: &ConsumerConfig) -> BTreeSet<Option<u64>> {
+        if self.has_capacity(config) {
+            return BTreeSet::new();
+        }
+        let mut bytes: BTreeMap<_, usize> = self.partitions.values().map(|state| (state.stream_id, 0)).collect();
+        if bytes.len() > 1 {
+            for chunk in &self.chunks {
+                if let Some(state) = self.partitions.get(&chunk.partition).filter(|state| !state.paused) {
+                    *bytes.entry(state.stream_id).or_default() += chunk.bytes;
+                }
+            }
+            let share = buffer_limit(config) / bytes.len();
+            bytes.retain(|_, bytes| *bytes > share);
+        }
+        bytes.into_keys().collect()
+    }
+
     /// Buffers the result of a fetch, unless the partition has been repositioned since. Returns
     /// true if there is something to poll.
     ///
@@ -322,7 +357,13 @@ impl State {
     /// Updates the state after some of a chunk was decoded, and requeues the rest. Returns false if
     /// the partition was repositioned in the meantime, in which case the decoded records must be
     /// dropped.
-    pub(super) fn finish_drain(&mut self, chunk: Chunk, is_chunk_finished: bool, error: Option<&Error>) -> bool {
+    pub(super) fn finish_drain(
+        &mut self,
+        chunk: Chunk,
+        has_records: bool,
+        is_chunk_finished: bool,
+        error: Option<&Error>,
+    ) -> bool {
         let partition_state = self
             .partitions
             .get_mut(&chunk.partition)
@@ -331,6 +372,9 @@ impl State {
             self.buffered_bytes -= chunk.bytes;
             return false;
         };
+        if has_records {
+            partition_state.mark_unprocessed(self.poll_number);
+        }
         partition_state.position = Some(chunk.position);
         partition_state.position_epoch = chunk.leader_epoch.or(partition_state.position_epoch);
         if let Some(error) = error {
@@ -360,8 +404,13 @@ impl State {
     }
 
     /// Returns the next error for the application, from one partition or from all that have no
-    /// dedicated stream. One-off errors come before persistent ones.
+    /// dedicated stream. The group's error comes first, and one-off errors before persistent ones.
     pub(super) fn next_error(&mut self, only_partition: Option<&TopicPartition>) -> Option<Error> {
+        if only_partition.is_none()
+            && let Some(error) = self.next_group_error()
+        {
+            return Some(error);
+        }
         let partition_states = &self.partitions;
         let is_selected = |partition: &TopicPartition| match only_partition {
             Some(selected) => partition == selected,
@@ -369,15 +418,6 @@ impl State {
         };
         if let Some(index) = self.errors.iter().position(|(partition, _)| is_selected(partition)) {
             return self.errors.remove(index).map(|(_, error)| error);
-        }
-        if only_partition.is_none()
-            && let Some((error, fatal)) = &self.group_error
-        {
-            let error = error.clone();
-            if !fatal {
-                self.group_error = None;
-            }
-            return Some(error);
         }
         let mut active = partition_states
             .iter()
@@ -391,21 +431,13 @@ impl State {
         let partition_state =
             self.partitions.get_mut(partition).filter(|partition_state| partition_state.stream_id.is_none())?;
         self.last_generation += 1;
+        self.has_streams = true;
         partition_state.stream_id = Some(self.last_generation);
         partition_state.stream_id
     }
 
     pub(super) fn is_split(&self, partition: &TopicPartition, stream_id: u64) -> bool {
         self.partitions.get(partition).is_some_and(|partition_state| partition_state.stream_id == Some(stream_id))
-    }
-
-    /// Ends a split, so that polls return the partition's records again.
-    pub(super) fn unsplit(&mut self, partition: &TopicPartition, stream_id: u64) {
-        if let Some(partition_state) =
-            self.partitions.get_mut(partition).filter(|partition_state| partition_state.stream_id == Some(stream_id))
-        {
-            partition_state.stream_id = None;
-        }
     }
 
     fn drop_stale_chunks(&mut self) {
@@ -483,7 +515,7 @@ mod tests {
         state.apply_fetch(&part(), generation, fetched(&state, 10));
         let chunk = state.next_chunk(None).unwrap();
         state.seek(&part(), 7);
-        assert!(!state.finish_drain(chunk, true, None));
+        assert!(!state.finish_drain(chunk, true, true, None));
         assert_eq!((state.buffered_bytes, state.position(&part())), (0, Some(7)));
     }
 
@@ -536,7 +568,7 @@ mod tests {
         assert_eq!(state.next_error(Some(&part())), Some(Error::Closed));
         state.seek(&part(), 1);
         assert!(state.is_split(&part(), stream_id), "a seek must not end the split");
-        state.unsplit(&part(), stream_id);
+        state.unsplit(&part(), stream_id, false);
         let generation = state.partitions[&part()].generation;
         state.apply_fetch(&part(), generation, fetched(&state, 10));
         assert!(state.next_chunk(None).is_some());

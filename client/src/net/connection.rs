@@ -39,8 +39,22 @@ const WRITE_PARTS_MAX: usize = 64;
 
 struct PendingRequest {
     correlation_id: i32,
+    api_key: i16,
+    sent_at: Instant,
+    /// When the request was sent, or the previous response arrived if that was later.
+    waiting_since: Instant,
     deadline: Instant,
     callback: ResponseCallback,
+}
+
+/// The wait for a connection's next response.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ResponseWait {
+    pub(crate) sent_at: Instant,
+    /// When a broker without load would have responded.
+    pub(crate) expected_at: Instant,
+    /// Whether any of the pending requests is for the leader of a partition.
+    pub(crate) needs_leader: bool,
 }
 
 #[derive(Default)]
@@ -116,6 +130,21 @@ impl Connection {
 
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    /// `None` if no request is pending. What a fetch's timeout adds to `request_timeout` is its long poll.
+    pub(crate) fn response_wait(&self, request_timeout: Duration) -> Option<ResponseWait> {
+        use ApiKey::{Fetch, ListOffsets, OffsetForLeaderEpoch, Produce, ShareAcknowledge, ShareFetch};
+        let pending = self.pending.lock();
+        let PendingRequest { api_key, sent_at, waiting_since, deadline, .. } = *pending.front()?;
+        let long_poll = match ApiKey::from_i16(api_key) {
+            Some(Fetch | ShareFetch) => (deadline - sent_at).saturating_sub(request_timeout),
+            _ => Duration::ZERO,
+        };
+        let needs_leader = (pending.iter().filter_map(|request| ApiKey::from_i16(request.api_key))).any(|api| {
+            matches!(api, Produce | Fetch | ListOffsets | OffsetForLeaderEpoch | ShareFetch | ShareAcknowledge)
+        });
+        Some(ResponseWait { sent_at, expected_at: waiting_since + long_poll, needs_leader })
     }
 
     /// Whether the cluster bumps the producer epoch at the end of each transaction (KIP-890).
@@ -230,8 +259,17 @@ impl Connection {
             return;
         }
         outgoing.next_correlation_id = correlation_id.wrapping_add(1);
-        let pending =
-            callback.map(|callback| PendingRequest { correlation_id, deadline: Instant::now() + timeout, callback });
+        let pending = callback.map(|callback| {
+            let now = Instant::now();
+            PendingRequest {
+                correlation_id,
+                api_key,
+                sent_at: now,
+                waiting_since: now,
+                deadline: now + timeout,
+                callback,
+            }
+        });
         let parts = parts.into_iter().filter_map(|part| match part {
             Part::Bytes(bytes) if !bytes.is_empty() => Some(bytes),
             _ => None,
@@ -398,7 +436,12 @@ impl Connection {
         let Some(id) = frame.first_chunk::<4>().map(|id| i32::from_be_bytes(*id)) else {
             return Err(Error::corrupt(format!("response from broker {}", self.address), "shorter than its header"));
         };
-        let pending = self.pending.lock().pop_front();
+        let mut requests = self.pending.lock();
+        let pending = requests.pop_front();
+        if let Some(next) = requests.front_mut() {
+            next.waiting_since = Instant::now();
+        }
+        drop(requests);
         match pending {
             Some(pending) if pending.correlation_id == id => {
                 (pending.callback)(Ok(frame));
@@ -419,7 +462,7 @@ impl Connection {
         self.fail(&self.connection_error("closed by this client"));
     }
 
-    pub(super) fn fail(&self, error: &Error) {
+    pub(crate) fn fail(&self, error: &Error) {
         let mut outgoing = self.outgoing.lock();
         let was_open = !self.closed.swap(true, Ordering::AcqRel);
         let mut pending = std::mem::take(&mut *self.pending.lock());

@@ -16,7 +16,7 @@ mod transport;
 mod versions;
 
 pub(crate) use backoff::Backoff;
-pub(crate) use connection::Connection;
+pub(crate) use connection::{Connection, ResponseWait};
 pub(crate) use dial::dial;
 pub(crate) use security::{ConnectionSecurity, host};
 pub(crate) use transport::{ReadHalf, WriteHalf, connection_error};

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use leat_protocol::Str;
 use leat_protocol::records::{self, BatchError, BatchHeader, Builder, Compression};
 use tokio::time::Instant;
 
@@ -38,6 +37,9 @@ pub(super) struct Batch {
     /// The bytes of `buffer.memory` reserved for the batch.
     pub(super) reserved_bytes: usize,
     pub(super) created_at: Instant,
+    /// Whether the batch may exceed `batch.size`.
+    pub(super) is_grown: bool,
+    pub(super) last_attempt_at: Instant,
     pub(super) attempts: u32,
     /// The batch's position in the partition's send order; assigned at the first attempt.
     pub(super) send_order: Option<u64>,
@@ -53,6 +55,8 @@ impl Batch {
             record_count: 0,
             reserved_bytes: 0,
             created_at: now,
+            is_grown: false,
+            last_attempt_at: now,
             attempts: 0,
             send_order: None,
             sequence: None,
@@ -92,8 +96,6 @@ impl Batch {
     /// batch.
     pub(super) fn split(
         &mut self,
-        topic: &Str,
-        partition: i32,
         max_bytes: usize,
         compression: (Compression, Option<i32>),
     ) -> Result<Vec<(u32, Batch)>, BatchError> {
@@ -111,7 +113,7 @@ impl Batch {
         let mut first_record_index = 0;
         let mut finish_part = |builder: Builder, first_record_index: u32| {
             let count = builder.len() as u32;
-            let mut part = Batch::new(builder, Completion::new(topic.clone(), partition), self.created_at);
+            let mut part = Batch::new(builder, self.completion.new_part(), self.created_at);
             part.record_count = count;
             part.closed = true;
             // The parts keep the sequence numbers of the original batch and take its place in the
@@ -135,6 +137,9 @@ impl Batch {
             builder.push(record.timestamp, key, value, &record.headers);
         }
         finish_part(builder, first_record_index);
+        if let Some((_, last)) = parts.last_mut() {
+            last.reserved_bytes = self.reserved_bytes;
+        }
         Ok(parts)
     }
 }
@@ -170,7 +175,7 @@ mod tests {
         for i in 0..records {
             builder.push(i64::from(i), None, Some(&[7; 100]), &[]);
         }
-        let mut batch = Batch::new(builder, Completion::new("t".into(), 0), Instant::now());
+        let mut batch = Batch::new(builder, Completion::new("t".into(), 0, Arc::default()), Instant::now());
         batch.record_count = records;
         batch
     }
@@ -193,7 +198,7 @@ mod tests {
         let mut batch = batch(10);
         batch.sequence =
             Some(Sequence { producer: ProducerIdAndEpoch { id: 1, epoch: 0 }, base_sequence: i32::MAX - 3 });
-        let mut parts = batch.split(&"t".into(), 0, 450, (Compression::None, None)).unwrap();
+        let mut parts = batch.split(450, (Compression::None, None)).unwrap();
         assert!(parts.len() > 1);
         let mut next = 0;
         for (first, part) in &mut parts {

@@ -11,6 +11,7 @@ use leat_protocol::Str;
 use parking_lot::Mutex;
 
 use super::RecordMetadata;
+use super::failures::Failures;
 use super::queue::AppendedRecord;
 use crate::Error;
 
@@ -40,13 +41,19 @@ pub(super) enum Outcome {
 pub(super) struct Completion {
     topic: Str,
     partition: i32,
+    failures: Arc<Failures>,
     outcome: OnceLock<Outcome>,
     wakers: Mutex<Vec<Waker>>,
 }
 
 impl Completion {
-    pub(super) fn new(topic: Str, partition: i32) -> Arc<Self> {
-        Arc::new(Self { topic, partition, outcome: OnceLock::new(), wakers: Mutex::default() })
+    pub(super) fn new(topic: Str, partition: i32, failures: Arc<Failures>) -> Arc<Self> {
+        Arc::new(Self { topic, partition, failures, outcome: OnceLock::new(), wakers: Mutex::default() })
+    }
+
+    /// The completion of a part of this batch.
+    pub(super) fn new_part(&self) -> Arc<Self> {
+        Self::new(self.topic.clone(), self.partition, self.failures.clone())
     }
 
     pub(super) fn is_set(&self) -> bool {
@@ -61,6 +68,16 @@ impl Completion {
     /// Like [`set`](Self::set), but returns the wakers, so that the caller can wake them outside
     /// its locks.
     pub(super) fn set_without_waking(&self, outcome: Outcome) -> Vec<Waker> {
+        // Before the outcome is set, so that a flush that sees it also sees the failure.
+        match &outcome {
+            _ if self.is_set() => {}
+            Outcome::Failed(error) => self.failures.record(&self.topic, error),
+            Outcome::Rejected { record_errors, other_records_error } => {
+                self.failures
+                    .record(&self.topic, record_errors.first().map_or(other_records_error, |(_, error)| error));
+            }
+            Outcome::Written { .. } | Outcome::Split(_) => {}
+        }
         if self.outcome.set(outcome).is_err() {
             return Vec::new();
         }
@@ -106,7 +123,7 @@ impl Completion {
 /// A future that resolves when the record is delivered or has failed permanently. Dropping it does
 /// not cancel the record.
 #[derive(Debug)]
-#[must_use = "a failed delivery is seen only here"]
+#[must_use = "await it, or drop it and call `Producer::try_flush`"]
 pub struct Delivery {
     completion: Arc<Completion>,
     index: u32,
@@ -199,7 +216,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_record_gets_its_own_offset_from_the_shared_outcome() {
-        let completion = Completion::new("t".into(), 2);
+        let completion = Completion::new("t".into(), 2, Arc::default());
         let late = delivery(&completion, 7, 99);
         let waiting = tokio::spawn(delivery(&completion, 3, 50));
         tokio::task::yield_now().await;
@@ -212,8 +229,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_split_batch_is_followed_to_its_parts() {
-        let whole = Completion::new("t".into(), 0);
-        let parts = [Completion::new("t".into(), 0), Completion::new("t".into(), 0)];
+        let whole = Completion::new("t".into(), 0, Arc::default());
+        let parts = [Completion::new("t".into(), 0, Arc::default()), Completion::new("t".into(), 0, Arc::default())];
         let delivery = delivery(&whole, 5, 0);
         let flush = tokio::spawn(whole.clone().wait_completed());
         whole.set(Outcome::Split(vec![(0, parts[0].clone()), (4, parts[1].clone())]));

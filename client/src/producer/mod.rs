@@ -11,6 +11,8 @@
 mod batch;
 mod counters;
 mod delivery;
+mod failures;
+mod growth;
 mod identity;
 mod memory;
 mod name_map;
@@ -37,6 +39,7 @@ pub use record::{ProducerRecord, RecordMetadata};
 
 use crate::cluster::Cluster;
 use crate::{Error, ProducerConfig};
+use failures::FailureCursor;
 use memory::Reservation;
 use queue::AppendedRecord;
 use sender::Sender;
@@ -48,9 +51,19 @@ use sender::Sender;
 ///
 /// If the future of [`send`](Producer::send) is dropped, the record is not sent. Calls that end a
 /// transaction or close the producer run to completion.
+///
+/// ```no_run
+/// # use leat_client::*;
+/// # async fn guide() -> Result<(), Error> {
+/// let producer = Producer::builder().bootstrap("localhost:9092").build().await?;
+/// drop(producer.send(ProducerRecord::to("orders").key("ann").value("tea")).await?);
+/// producer.try_close().await?;
+/// # Ok(()) }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Producer {
     sender: Arc<Sender>,
+    failures: FailureCursor,
     _drop_guard: Arc<DropGuard>,
 }
 
@@ -86,7 +99,8 @@ impl ProducerConfig {
         self.check()?;
         let cluster = Cluster::connect(self.common.clone(), true).await?;
         let sender = Sender::start(self, cluster);
-        let producer = Producer { _drop_guard: Arc::new(DropGuard(sender.clone())), sender };
+        let failures = FailureCursor::new(&sender.topics.failures);
+        let producer = Producer { failures, _drop_guard: Arc::new(DropGuard(sender.clone())), sender };
         producer.init_transactions().await?;
         Ok(producer)
     }
@@ -102,7 +116,15 @@ impl Producer {
     ///
     /// The [`Delivery`] resolves to the record's outcome. If you await each delivery before the
     /// next send, every batch has only one record: collect the deliveries first, or use
-    /// [`flush`](Producer::flush).
+    /// [`try_flush`](Producer::try_flush).
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(producer: Producer) -> Result<(), Error> {
+    /// let delivery = producer.send(ProducerRecord::to("orders").value("tea")).await?;
+    /// println!("written at offset {}", delivery.await?.offset);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// The record is too large, its topic or partition does not exist, or no buffer space became
@@ -137,6 +159,16 @@ impl Producer {
 
     /// Queues a record without waiting. Useful in synchronous code, and for applications that drop
     /// or retain records themselves when the buffer is full.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(producer: Producer) -> Result<(), Error> {
+    /// match producer.try_send(&ProducerRecord::to("metrics").value("1")) {
+    ///     Err(Error::WouldBlock(_)) => eprintln!("a sample was dropped"),
+    ///     delivery => drop(delivery?),
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::WouldBlock`] if `buffer.memory` is full or the topic's metadata is not available
@@ -280,9 +312,29 @@ impl Producer {
     }
 
     /// Waits until every record that was sent before this call is delivered or has failed. Batches
-    /// do not linger meanwhile.
+    /// do not linger meanwhile. A failure is only logged; [`try_flush`](Self::try_flush) returns it.
     pub async fn flush(&self) {
         self.sender.flush().await;
+    }
+
+    /// Like [`flush`](Self::flush), for an application that drops its deliveries.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(producer: Producer) -> Result<(), Error> {
+    /// for order in ["tea", "milk"] {
+    ///     drop(producer.send(ProducerRecord::to("orders").value(order)).await?);
+    /// }
+    /// producer.try_flush().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The last error of any record that has failed since the previous `try_flush`, whichever clone
+    /// sent it, unless its transaction was aborted. Each clone returns a failure once, and a new clone
+    /// omits those that were already returned. So let each task send and flush with its own clone.
+    pub async fn try_flush(&self) -> Result<(), Error> {
+        self.failures.check_after(self.flush()).await
     }
 
     /// Returns the topic's partition count, waiting at most `max.block.ms` for its metadata.
@@ -302,6 +354,14 @@ impl Producer {
         let closed = self.sender.cluster.run_to_completion(async move { sender.shutdown().await });
         // This fails only if the runtime has shut down, and all tasks with it.
         _ = closed.await;
+    }
+
+    /// Like [`close`](Self::close). The producer is closed in any case.
+    ///
+    /// # Errors
+    /// Same as [`try_flush`](Self::try_flush).
+    pub async fn try_close(&self) -> Result<(), Error> {
+        self.failures.check_after(self.close()).await
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {

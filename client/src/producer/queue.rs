@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::ProducerRecord;
 use super::batch::{Batch, Body, Sequence};
 use super::delivery::{Completion, Outcome};
+use super::failures::Failures;
 use super::identity::ProducerIdState;
 use crate::Error;
 use crate::topic_name::intern;
@@ -59,6 +60,11 @@ struct InFlightBatch {
 pub(super) struct Queue {
     topic: Str,
     partition: i32,
+    failures: Arc<Failures>,
+    /// Why the last attempt failed, if it did. It becomes the cause of a timeout.
+    pub(super) last_error: Option<Error>,
+    /// The uncompressed size that the next batch may reach, if that is more than `batch.size`.
+    pub(super) grown_size: usize,
     waiting: VecDeque<Batch>,
     in_flight: VecDeque<InFlightBatch>,
     sequences: Option<Sequences>,
@@ -69,7 +75,7 @@ pub(super) struct Queue {
     /// Whether this partition is on the sender's active list.
     pub(super) is_active: bool,
     /// The size of the last closed batch.
-    last_closed_size: usize,
+    pub(super) last_closed_size: usize,
     /// The estimated ratio of compressed to uncompressed size, from recent batches.
     compression_ratio: f64,
     /// The uncompressed size at which the open batch is full: `batch.size` divided by the
@@ -103,10 +109,13 @@ pub(super) enum NextBatch {
 }
 
 impl Queue {
-    pub(super) fn new(topic: Str, partition: i32) -> Self {
+    pub(super) fn new(topic: Str, partition: i32, failures: Arc<Failures>) -> Self {
         Self {
             topic: intern(&topic),
             partition,
+            failures,
+            last_error: None,
+            grown_size: 0,
             waiting: VecDeque::new(),
             in_flight: VecDeque::new(),
             sequences: None,
@@ -171,16 +180,20 @@ impl Queue {
         self.close(batch_config, to_compress);
         // Preallocate twice the size of the last batch, because a batch that outgrows its capacity
         // is copied.
-        let capacity = (2 * self.last_closed_size).max(size).min(batch_config.batch_size.max(size));
+        let capacity =
+            (2 * self.last_closed_size).max(size).min(batch_config.batch_size.max(self.grown_size).max(size));
         let mut builder = Builder::with_capacity(batch_config.compression, batch_config.compression_level, capacity);
         if batch_config.transactional {
             builder.set_transactional();
         }
-        let completion = Completion::new(self.topic.clone(), self.partition);
+        let completion = Completion::new(self.topic.clone(), self.partition, self.failures.clone());
         self.last_batch_started_at = Instant::now();
-        self.waiting.push_back(Batch::new(builder, completion, self.last_batch_started_at));
+        self.waiting.push_back(Batch {
+            is_grown: self.grown_size > 0,
+            ..Batch::new(builder, completion, self.last_batch_started_at)
+        });
         let appended_record = self.push(record, size, timestamp);
-        self.batch_full_size = (batch_config.batch_size as f64 / self.compression_ratio) as usize;
+        self.batch_full_size = self.grown_size.max((batch_config.batch_size as f64 / self.compression_ratio) as usize);
         if self.last_batch_size() >= self.batch_full_size {
             self.close(batch_config, to_compress);
         }
@@ -267,8 +280,8 @@ impl Queue {
             let (what, after) =
                 (format!("delivery to {}-{}", self.topic, self.partition), batch_config.delivery_timeout);
             let mut error = match progress {
-                Some(progress) => Error::timeout(format!("{what} ({progress})"), after, None),
-                None => Error::never_sent(&what, after),
+                Some(progress) => Error::timeout(format!("{what} ({progress})"), after, self.last_error.clone()),
+                None => Error::never_sent(&what, after, self.last_error.clone()),
             };
             if batch_config.transactional {
                 error.set_requires_abort();
@@ -355,6 +368,7 @@ impl Queue {
         });
         batch.closed = true;
         batch.attempts += 1;
+        batch.last_attempt_at = now;
         self.retry_at = None;
         if let Body::Open(builder) = &batch.body {
             self.last_closed_size = builder.estimated_size();
@@ -378,6 +392,7 @@ impl Queue {
 
     /// Handles the broker's acknowledgement of a batch.
     pub(super) fn on_acknowledged(&mut self, batch: &Batch) {
+        self.last_error = None;
         self.remove_in_flight(batch);
         if let (Some(sequences), Some(sequence)) = (&mut self.sequences, batch.sequence)
             && sequences.producer == sequence.producer
@@ -422,6 +437,34 @@ impl Queue {
             self.requeue(part);
         }
         whole.completion.set(Outcome::Split(completions));
+    }
+
+    /// Splits the next batch if it has grown beyond `max_bytes`, and has never been sent. On an error,
+    /// the batch fails and is returned.
+    pub(super) fn split_grown_front(
+        &mut self,
+        max_bytes: impl Fn() -> usize,
+        batch_config: &BatchConfig,
+    ) -> Option<Batch> {
+        let is_too_large =
+            |it: &mut Batch| it.is_grown && it.attempts == 0 && it.record_count > 1 && it.size() > max_bytes();
+        let mut whole = self.waiting.pop_front_if(is_too_large)?;
+        if !std::mem::replace(&mut whole.closed, true) {
+            self.last_closed_size = whole.size();
+        }
+        match whole.split(max_bytes(), (batch_config.compression, batch_config.compression_level)) {
+            Ok(parts) => {
+                let completions = parts.iter().map(|(first, part)| (*first, part.completion.clone())).collect();
+                parts.into_iter().rev().for_each(|(_, part)| self.waiting.push_front(part));
+                whole.completion.set(Outcome::Split(completions));
+                None
+            }
+            Err(error) => {
+                let error = Error::corrupt(format!("batch for {}-{}", self.topic, self.partition), error);
+                whole.completion.set(Outcome::Failed(error));
+                Some(whole)
+            }
+        }
     }
 
     /// Fails all waiting batches, and returns them so that their memory can be released.

@@ -16,6 +16,10 @@ use super::request::SentBatch;
 use super::sender::Sender;
 use crate::Error;
 use crate::cluster::Broker;
+use crate::log_limit::warn_limited;
+
+/// An election takes this many retries, which get no warning.
+const QUIET_RETRIES: u32 = 5;
 
 impl Sender {
     /// Handles each batch of a produce response.
@@ -80,7 +84,9 @@ impl Sender {
             ErrorCode::DUPLICATE_SEQUENCE_NUMBER => {
                 self.complete_batch(sent, Outcome::Written { base_offset: -1, log_append_time: -1 });
             }
-            ErrorCode::MESSAGE_TOO_LARGE if sent.batch.record_count > 1 => self.split(sent),
+            ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE if sent.batch.record_count > 1 => {
+                self.split(sent)
+            }
             ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if sent.batch.sequence.is_some() => {
                 sent.partition.queue.lock().on_out_of_order(&sent.batch);
                 let error = error();
@@ -112,7 +118,12 @@ impl Sender {
 
     /// Completes a batch that was written.
     pub(super) fn complete_batch(&self, sent: SentBatch, outcome: Outcome) {
+        self.measure_attempt(&sent, true);
         self.finish_in_flight(&sent, outcome, true, Queue::on_acknowledged);
+    }
+
+    fn measure_attempt(&self, SentBatch { partition, batch, .. }: &SentBatch, is_written: bool) {
+        partition.growth.on_attempt(batch.size(), batch.last_attempt_at.elapsed(), is_written, &self.config);
     }
 
     /// Fails a batch permanently.
@@ -164,6 +175,12 @@ impl Sender {
         if sent.batch.attempts > self.config.retries {
             return self.fail_batch(sent, Outcome::Failed(error));
         }
+        self.measure_attempt(&sent, false);
+        if sent.batch.attempts > QUIET_RETRIES {
+            let topic = &sent.partition.id.topic;
+            warn_limited!(self.cluster.log_limit(), topic, %error, %topic, "records are not written yet; retrying");
+        }
+        sent.partition.queue.lock().last_error = Some(error);
         let at = Instant::now() + self.cluster.retry_backoff().after(sent.batch.attempts);
         self.retry_at(sent, at);
     }
@@ -180,21 +197,12 @@ impl Sender {
     fn split(&self, mut sent: SentBatch) {
         let id = &sent.partition.id;
         let batch_config = &self.batch_config;
-        // Limit each part to half the batch's size, or `batch.size` if that is less, so that
+        sent.partition.growth.on_too_large(sent.batch.size());
+        // Limit each part to half the batch's size, or what can be sent if that is less, so that
         // repeated rejections converge on single records.
-        let max_part_bytes = (sent.batch.size() / 2).min(batch_config.batch_size.max(1));
-        match sent.batch.split(
-            &id.topic,
-            id.partition,
-            max_part_bytes,
-            (batch_config.compression, batch_config.compression_level),
-        ) {
-            Ok(mut parts) => {
-                if let Some((_, first)) = parts.first_mut() {
-                    first.reserved_bytes = sent.batch.reserved_bytes;
-                }
-                sent.partition.queue.lock().replace_with_parts(&sent.batch, parts);
-            }
+        let max_part_bytes = (sent.batch.size() / 2).min(sent.partition.growth.sendable_size(&self.config).max(1));
+        match sent.batch.split(max_part_bytes, (batch_config.compression, batch_config.compression_level)) {
+            Ok(parts) => sent.partition.queue.lock().replace_with_parts(&sent.batch, parts),
             Err(error) => {
                 let error = Error::corrupt(format!("batch for {id}"), error);
                 self.fail_batch(sent, Outcome::Failed(error));

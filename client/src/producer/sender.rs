@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::batch::Batch;
 use super::counters::Counters;
+use super::failures::Failures;
 use super::identity::{ProducerIdAndEpoch, ProducerIdState};
 use super::memory::BufferMemory;
 use super::queue::{BatchConfig, BatchesToCompress, NextBatch};
@@ -23,8 +24,9 @@ use super::request::{Request, SentBatch};
 use super::topics::{Partition, Topics};
 use super::transaction::TransactionManager;
 use crate::cluster::{Cluster, ConnectionKind, Metadata};
+use crate::leaders::no_leader_error;
 use crate::net::Connection;
-use crate::{Error, ProducerConfig};
+use crate::{Error, ProducerConfig, TopicPartition};
 
 /// The state shared by all clones of a producer.
 #[derive(Debug)]
@@ -67,6 +69,8 @@ struct PassState {
 pub(super) struct NodeState {
     in_flight: AtomicUsize,
     connecting: AtomicBool,
+    /// Why the last connection attempt failed, if it did.
+    connect_error: Mutex<Option<Error>>,
     /// Since when batches have been blocked because the broker has no connection or too many
     /// requests in flight.
     blocked_since: Mutex<Option<Instant>>,
@@ -100,8 +104,8 @@ impl Sender {
             transactions,
             memory: BufferMemory::new(config.buffer_memory),
             config,
+            topics: Topics::new(Failures::new(cluster.log_limit().clone())),
             cluster,
-            topics: Topics::default(),
             counters: Counters::default(),
             producer_id_state: Mutex::new(ProducerIdState::new(is_transactional)),
             newly_active: Mutex::default(),
@@ -249,8 +253,11 @@ impl Sender {
         round: &mut DrainRound,
     ) -> bool {
         let mut queue = partition.queue.lock();
-        for expired in queue.expire(round.now, &self.batch_config) {
-            self.release_batch(&expired, false);
+        if queue.next_expiry(&self.batch_config).is_some_and(|at| at <= round.now) {
+            queue.last_error = self.leader_error(&partition.id).or(queue.last_error.take());
+            for expired in queue.expire(round.now, &self.batch_config) {
+                self.release_batch(&expired, false);
+            }
         }
         if queue.is_idle() {
             queue.is_active = false;
@@ -281,6 +288,11 @@ impl Sender {
             return true;
         }
         let Some((node, connection)) = self.ready_connection(leader, round.now) else { return true };
+        if let Some(failed) =
+            queue.split_grown_front(|| partition.growth.sendable_size(&self.config), &self.batch_config)
+        {
+            self.release_batch(&failed, false);
+        }
         let request = round.requests.iter_mut().find(|request| request.node_id == leader);
         if request.as_ref().is_some_and(|request| request.size + queue.front_size() > self.config.max_request_size) {
             return true;
@@ -314,6 +326,14 @@ impl Sender {
             NextBatch::Blocked | NextBatch::Empty => {}
         }
         true
+    }
+
+    /// Why a partition's leader cannot be reached, if that is known.
+    fn leader_error(&self, partition: &TopicPartition) -> Option<Error> {
+        match self.cluster.leader(partition) {
+            Some((leader, _)) => self.nodes.lock().get(&leader)?.connect_error.lock().clone(),
+            None => Some(no_leader_error(&self.cluster, partition)),
+        }
     }
 
     /// Returns the error that prevents further sends, permanently or for this transaction.
@@ -359,8 +379,9 @@ impl Sender {
         }
         let (sender, node) = (self.clone(), node.clone());
         self.spawn(async move {
-            if let Err(error) = sender.cluster.connection(node_id, ConnectionKind::General).await {
-                tracing::debug!(%error, node_id, "leader can't be reached");
+            let error = sender.cluster.connection(node_id, ConnectionKind::General).await.err();
+            node.connect_error.lock().clone_from(&error);
+            if error.is_some() {
                 tokio::time::sleep(sender.config.common.retry_backoff).await;
             }
             node.connecting.store(false, Ordering::Release);
@@ -413,9 +434,10 @@ impl Sender {
     }
 
     async fn init_producer_id(&self) -> Result<ProducerIdAndEpoch, Error> {
-        let connection = self.cluster.any_connection().await?;
-        let request = InitProducerIdRequest { transaction_timeout_ms: i32::MAX, ..Default::default() };
-        let response = connection.call(&request, self.config.common.request_timeout).await?;
+        let request = &InitProducerIdRequest { transaction_timeout_ms: i32::MAX, ..Default::default() };
+        let timeout = self.config.common.request_timeout;
+        let response =
+            self.cluster.query_any(|connection| async move { connection.call(request, timeout).await }).await?;
         Error::check(response.error_code, None, || "InitProducerId".to_owned())?;
         Ok(ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch })
     }

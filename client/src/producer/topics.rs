@@ -10,6 +10,8 @@ use tokio::time::Instant;
 
 use super::ProducerRecord;
 use super::delivery::Completion;
+use super::failures::Failures;
+use super::growth::BatchGrowth;
 use super::name_map::NameMap;
 use super::partitioner::{self, StickyPartition};
 use super::queue::{AppendedRecord, BatchesToCompress, Queue};
@@ -22,6 +24,7 @@ use crate::{Error, ProducerConfig, TopicPartition};
 pub(super) struct Partition {
     pub(super) id: TopicPartition,
     pub(super) queue: Mutex<Queue>,
+    pub(super) growth: Arc<BatchGrowth>,
 }
 
 /// The partitions of a topic.
@@ -32,15 +35,21 @@ struct TopicQueues {
     count: AtomicUsize,
     grow_lock: Mutex<()>,
     sticky: StickyPartition,
+    growth: Arc<BatchGrowth>,
 }
 
 /// All topics by name.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Topics {
     queues: NameMap<TopicQueues>,
+    pub(super) failures: Arc<Failures>,
 }
 
 impl Topics {
+    pub(super) fn new(failures: Arc<Failures>) -> Self {
+        Self { queues: NameMap::default(), failures }
+    }
+
     /// Creates queues for new partitions.
     pub(super) fn update(&self, topic: &Topic) {
         let queues = self.queues.get_or_insert_with(&topic.name, TopicQueues::default);
@@ -51,8 +60,8 @@ impl Topics {
         let _grow_lock = queues.grow_lock.lock();
         for index in queues.partitions.count()..count {
             let id = TopicPartition { topic: topic.name.clone(), partition: index as i32 };
-            let queue = Mutex::new(Queue::new(topic.name.clone(), index as i32));
-            queues.partitions.push(Arc::new(Partition { id, queue }));
+            let queue = Mutex::new(Queue::new(topic.name.clone(), index as i32, self.failures.clone()));
+            queues.partitions.push(Arc::new(Partition { id, queue, growth: queues.growth.clone() }));
         }
         queues.count.fetch_max(count, Ordering::Release);
     }
@@ -153,10 +162,10 @@ impl LockedPartition<'_> {
         let size_before = self.queue.last_batch_size();
         let appended_record = self.queue.append_to_open_batch(record, size, timestamp)?;
         if self.is_sticky
-            && self
-                .queues
-                .sticky
-                .record_bytes(self.queue.last_batch_size() - size_before, sender.batch_config.batch_size)
+            && self.queues.sticky.record_bytes(
+                self.queue.last_batch_size() - size_before,
+                sender.batch_config.batch_size.max(self.queue.grown_size),
+            )
         {
             self.switch_sticky(sender);
         }
@@ -179,6 +188,8 @@ impl LockedPartition<'_> {
             self.switch_sticky(sender);
             return None;
         }
+        self.queue.close(batch_config, to_compress);
+        self.queue.grown_size = self.queues.growth.on_batch(&record.topic, self.queue.last_closed_size, sender);
         let appended_record = self.queue.start_batch(record, size, timestamp, batch_config, to_compress);
         if self.is_sticky {
             self.queues.sticky.record_bytes(size, batch_config.batch_size);

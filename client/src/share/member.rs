@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::Inner;
 use crate::Error;
 use crate::cluster::{ConnectionKind, until_closed};
+use crate::log_limit::warn_limited;
 
 /// The member epochs with which a heartbeat joins and leaves the group.
 const JOIN_EPOCH: i32 = 0;
@@ -133,7 +134,10 @@ impl Member {
                 self.on_heartbeat_response(response)
             }
             Err(error) => {
-                tracing::debug!(%error, "heartbeat failed");
+                // The first failures are usually a coordinator that moves or loads.
+                if self.consecutive_failures > 5 {
+                    warn_limited!(self.inner.cluster.log_limit(), "", %error, "heartbeats of the share group fail; retrying");
+                }
                 self.consecutive_failures += 1;
                 self.reported_topics.clear();
                 match error.code() {

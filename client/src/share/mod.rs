@@ -26,7 +26,7 @@ use futures_util::future::join_all;
 use futures_util::{Stream, stream};
 use leat_protocol::{Str, Uuid};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -34,6 +34,7 @@ pub use record::{Acknowledgement, ShareRecord};
 
 use crate::cluster::{Cluster, until_closed};
 use crate::coordinator::Coordinator;
+use crate::random::watch;
 use crate::trace::spans;
 use crate::{AcknowledgementMode, AcquireMode, ConsumerConfig, Error, ShareConsumerConfig};
 use state::State;
@@ -47,6 +48,15 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Acquires records from a share group's topics, each under a time-limited lock, and acknowledges
 /// them. All methods take `&self`; share it by reference or in an `Arc`. Several tasks may call
 /// [`recv`](ShareConsumer::recv) concurrently if `share.acknowledgement.mode` is `explicit`.
+///
+/// ```no_run
+/// # use leat_client::*;
+/// # async fn guide() -> Result<(), Error> {
+/// let worker = ShareConsumer::builder().bootstrap("localhost:9092").group("packers").build().await?;
+/// worker.subscribe(&["orders"])?;
+/// println!("{:?}", worker.recv().await?);
+/// # Ok(()) }
+/// ```
 #[derive(Debug)]
 pub struct ShareConsumer {
     inner: Arc<Inner>,
@@ -271,7 +281,8 @@ impl Inner {
         whole_batches: bool,
         timeout: Duration,
     ) -> Result<Vec<ShareRecord>, Error> {
-        let deadline = Instant::now() + timeout;
+        // Unlike a sum, this saturates.
+        let deadline = tokio::time::sleep(timeout).deadline();
         // Yield periodically, so that an application that always finds records does not starve the
         // other tasks.
         tokio::task::coop::consume_budget().await;

@@ -17,6 +17,7 @@ use super::state::FetchPlan;
 use super::{Acknowledgement, Inner, ShareRecord};
 use crate::cluster::{Broker, ConnectionKind};
 use crate::consumer::Chunk;
+use crate::log_limit::warn_limited;
 use crate::net::Connection;
 use crate::{AcquireMode, Error, TopicPartition};
 
@@ -47,7 +48,9 @@ fn on_request_done(inner: &Inner, node: i32, result: Result<bool, Error>) {
     share_session.retry_at = (share_session.consecutive_failures > 0)
         .then(|| Instant::now() + inner.cluster.retry_backoff().after(share_session.consecutive_failures));
     if let Err(error) = result {
-        tracing::debug!(%error, node, "the share session is lost");
+        if !state.is_closing {
+            warn_limited!(inner.cluster.log_limit(), node, %error, broker = node, "the share session is lost; retrying");
+        }
         state.reset_session(node);
         if !error.is_retryable() && !state.is_closing {
             state.set_poll_error(error);

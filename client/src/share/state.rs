@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::record::{GAP_ACK_TYPE, RecordAcquisitionLock};
 use super::session::{PartitionKey, ShareSession};
 use super::{Acknowledgement, ShareRecord};
+use crate::log_limit::{LogLimit, warn_limited};
 use crate::{AcquireMode, Error, ShareConsumerConfig};
 
 /// The assigned partitions, grouped by leader.
@@ -23,6 +24,7 @@ const ACK_LINGER: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Default)]
 pub(super) struct State {
+    log_limit: LogLimit,
     pub(super) topics: BTreeSet<Str>,
     pub(super) assigned: BTreeSet<PartitionKey>,
     pub(super) sessions: BTreeMap<i32, ShareSession>,
@@ -230,7 +232,7 @@ impl State {
     }
 
     pub(super) fn set_ack_error(&mut self, error: Error) {
-        tracing::debug!(%error, "an acknowledgement failed");
+        warn_limited!(self.log_limit, "", %error, "an acknowledgement failed; its records are delivered again");
         self.ack_error.get_or_insert(error);
     }
 

@@ -52,6 +52,8 @@ pub(super) struct Faults {
     pub(super) brokers: [BrokerState; BROKERS.len()],
     /// Each entry applies to one request.
     pub(super) scheduled: Vec<(ApiKey, Fault)>,
+    /// The ids of the clients that can fetch, but whose heartbeats and joins are lost.
+    pub(super) isolated_members: BTreeSet<String>,
     /// Applies to one task.
     pub(super) task_delay: Option<Duration>,
     /// Whether a broker handles a request although the client has closed its connection.
@@ -61,7 +63,11 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    pub(super) fn next_fault(&mut self, api: ApiKey) -> Option<Fault> {
+    pub(super) fn next_fault(&mut self, api: ApiKey, client_id: &str) -> Option<Fault> {
+        let renews_session = matches!(api, ApiKey::JoinGroup | ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat);
+        if renews_session && self.isolated_members.contains(client_id) {
+            return Some(Fault::LostRequest);
+        }
         if let Some(index) = self.scheduled.iter().position(|(key, _)| *key == api) {
             return Some(self.scheduled.remove(index).1);
         }
@@ -102,6 +108,12 @@ impl Simulation {
     /// Notes that a case has occurred, for tests that require it.
     pub(super) fn cover(&self, case: &'static str) {
         self.state().faults.coverage.insert(case);
+    }
+
+    /// The faults and other cases that have occurred.
+    pub(super) fn coverage(&self) -> BTreeSet<&'static str> {
+        let state = self.state();
+        &state.faults.coverage | &state.model.coverage
     }
 
     pub(super) fn start_random_faults(&self) {

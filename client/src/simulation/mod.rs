@@ -11,6 +11,7 @@ mod faults;
 mod model;
 mod network;
 mod tests;
+pub(crate) mod watch;
 
 use std::cell::RefCell;
 use std::sync::Arc;

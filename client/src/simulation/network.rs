@@ -67,11 +67,11 @@ impl BrokerConnection {
     async fn serve(mut self, simulation: Simulation) -> Option<()> {
         let (node, mut session_end) = (self.node, None);
         loop {
-            let mut body = Reader::new(self.next_frame().await?);
-            let header = RequestHeader::decode(&mut body).unwrap();
+            let frame = self.next_frame().await?;
+            let (header, _) = decode(&frame);
             let api = ApiKey::from_i16(header.api_key).unwrap();
             simulation.transmit(node).await.ok()?;
-            let fault = simulation.state().faults.next_fault(api);
+            let fault = simulation.state().faults.next_fault(api, header.client_id.as_deref().unwrap_or_default());
             simulation.state().record(Event::Request { node, api, fault });
             match fault {
                 Some(Fault::LostRequest) => return None,
@@ -91,7 +91,14 @@ impl BrokerConnection {
                 }
                 simulation.cover("late request");
             }
-            let (response, wait) = simulation.state().model.handle(Call { node, api, fault }, &header, body);
+            let mut call = Call { node, api, fault, is_held: false };
+            let (response, wait) = loop {
+                if let Some(response) = simulation.state().model.handle(call, &header, decode(&frame).1) {
+                    break response;
+                }
+                call.is_held = true;
+                sleep(ms(100)).await;
+            };
             match fault {
                 Some(Fault::LostResponse) => return None,
                 Some(Fault::SlowResponse(delay)) => sleep(wait + delay).await,
@@ -111,4 +118,9 @@ impl BrokerConnection {
             self.buffer.extend_from_slice(&self.requests.recv().await?);
         }
     }
+}
+
+fn decode(frame: &Bytes) -> (RequestHeader, Reader) {
+    let mut body = Reader::new(frame.clone());
+    (RequestHeader::decode(&mut body).unwrap(), body)
 }

@@ -72,7 +72,16 @@ impl Sql {
     /// # Errors
     /// No broker has a usable HTTP address.
     pub async fn discover(admin: &Admin, config: &AdminConfig) -> Result<Sql, DiscoveryError> {
-        let mut nodes = admin.describe_cluster().await.map_err(DiscoveryError::Client)?.brokers;
+        let nodes = admin.describe_cluster().await.map_err(DiscoveryError::Client)?.brokers;
+        Ok(Self::discover_among(admin, config, nodes).await?.1)
+    }
+
+    /// Tries these brokers in order, and also returns the id of the one that it found.
+    pub(crate) async fn discover_among(
+        admin: &Admin,
+        config: &AdminConfig,
+        mut nodes: Vec<Node>,
+    ) -> Result<(i32, Sql), DiscoveryError> {
         let no_brokers = "the cluster reports no brokers".to_owned();
         let address = config.common.bootstrap_servers.join(",");
         let mut last_error = DiscoveryError::Client(Error::Connection { address, reason: no_brokers });
@@ -82,10 +91,8 @@ impl Sql {
                 last_error = match timeout(node_timeout, http_address(admin, &node)).await {
                     // The broker's certificate names its host, not the address on which HTTP listens.
                     Ok(Ok(address)) => {
-                        return Ok(Sql::new(address)
-                            .secured(config)
-                            .map_err(DiscoveryError::Client)?
-                            .server_name(&*node.host));
+                        let session = Sql::new(address).secured(config).map_err(DiscoveryError::Client)?;
+                        return Ok((node.id, session.server_name(&*node.host)));
                     }
                     Ok(Err(error)) => error,
                     Err(_) => {

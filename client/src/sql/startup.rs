@@ -43,6 +43,11 @@ impl Sql {
     }
 
     async fn startup_reason(&self) -> Result<Option<String>, Error> {
+        Ok(self.not_ready_reason().await?.filter(|reason| STARTING.iter().any(|it| reason.starts_with(it))))
+    }
+
+    /// `None` if the broker is ready.
+    pub(crate) async fn not_ready_reason(&self) -> Result<Option<String>, Error> {
         let request = Request::get("/readyz").header(HOST, &self.endpoint.address).body(Full::default());
         let request = request.map_err(|error| Error::Invalid(error.to_string()))?;
         let mut connection = self.endpoint.open().await?;
@@ -52,6 +57,6 @@ impl Sql {
         }
         let body = Limited::new(response.into_body(), REASON_BYTES_MAX).collect().await.ok();
         let reason = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
-        Ok(reason.filter(|reason| STARTING.iter().any(|it| reason.starts_with(it))))
+        Ok(Some(reason.unwrap_or_default()))
     }
 }

@@ -23,17 +23,24 @@ use tracing::Instrument as _;
 pub use end::TransactionOutcome;
 pub use transaction::Transaction;
 
-use crate::{Consumer, ConsumerConfig, ConsumerRecord, Error, IsolationLevel, Producer, ProducerConfig};
+use crate::{Consumer, ConsumerConfig, Error, IsolationLevel, Producer, ProducerConfig};
 use end::Intent;
-
-/// `begin` waits indefinitely, by polling repeatedly with this timeout.
-const BEGIN_POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A consumer and a transactional producer that process each record exactly once. Each
 /// [`Transaction`] commits the records that it sends together with the offsets of the records that
 /// it consumed. After an abort, the session rewinds the consumer, so that it reads them again.
 ///
 /// The [guide](crate#transactions) has a complete program.
+///
+/// ```no_run
+/// # use leat_client::*;
+/// # async fn guide() -> Result<(), Error> {
+/// let consumer = Consumer::builder().bootstrap("localhost:9092").group("receipts");
+/// let producer = Producer::builder().bootstrap("localhost:9092").transactional("receipts-1");
+/// let session = TransactionalSession::build(consumer, producer).await?;
+/// session.consumer().subscribe(&["orders"]).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Debug)]
 pub struct TransactionalSession {
     consumer: Arc<Consumer>,
@@ -84,6 +91,17 @@ impl TransactionalSession {
     /// waits for the previous transaction to end, and for `retry.backoff.ms` if that was aborted.
     /// Cancel safe: dropping the future loses no records.
     ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(mut session: TransactionalSession) -> Result<(), Error> {
+    /// let transaction = session.begin().await?;
+    /// for order in transaction.records() {
+    ///     transaction.send(ProducerRecord::to("receipts").value(order.offset.to_string())).await?;
+    /// }
+    /// transaction.commit().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// Same as [`Consumer::poll`], or as [`Transaction::commit`] if the previous transaction had
     /// not ended. Unless the error [is fatal](Error::is_fatal), this can be called again.
@@ -95,7 +113,8 @@ impl TransactionalSession {
             tokio::time::sleep_until(retry_at).await;
             self.retry_at = None;
         }
-        let records = self.poll().await?;
+        let records = self.consumer.poll(Duration::MAX).await?;
+        self.consumer.set_rewind_offsets(&records);
         self.producer.begin_transaction().inspect_err(|_| self.consumer.rewind())?;
         self.pending = Some(PendingTransaction { intent: Intent::Abort, attempt: None });
         Ok(Transaction::new(self, records))
@@ -116,20 +135,6 @@ impl TransactionalSession {
         });
         // This fails only if the runtime has shut down, and all tasks with it.
         _ = closed.await;
-    }
-
-    /// Waits for records whose offsets this member can commit.
-    async fn poll(&self) -> Result<Vec<ConsumerRecord>, Error> {
-        loop {
-            let records = self.consumer.poll(BEGIN_POLL_TIMEOUT).await?;
-            self.consumer.set_rewind_offsets(&records);
-            // A member that was removed from its group keeps its partitions until its next poll.
-            if self.consumer.group_member().is_err() {
-                self.consumer.rewind();
-            } else if !records.is_empty() {
-                return Ok(records);
-            }
-        }
     }
 
     /// Starts to end the pending transaction, unless that is in progress. Returns the task that

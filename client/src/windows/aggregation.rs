@@ -65,8 +65,14 @@ pub enum Emit {
 #[derive(Debug, Clone)]
 pub(super) struct EventTime {
     pub(super) column: Column,
-    /// The pattern of a textual time.
-    pub(super) format: Option<String>,
+    pub(super) format: TimeFormat,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum TimeFormat {
+    EpochMillis,
+    Rfc3339,
+    Pattern(String),
 }
 
 /// Everything that the builder collects.
@@ -75,6 +81,7 @@ pub(super) struct Spec {
     pub(super) topic: String,
     pub(super) start: Start,
     pub(super) event_time: Option<EventTime>,
+    pub(super) has_unordered_history: bool,
     /// `Some(None)` disables the idle timeout.
     pub(super) idle_timeout: Option<Option<Duration>>,
     pub(super) filter: Option<Condition>,
@@ -88,6 +95,19 @@ pub(super) struct Spec {
 
 /// Builds a [`Definition`]. A window and at least one aggregate are required. `K` is the type of
 /// the key, and `()` if all records of a window form one group.
+///
+/// ```no_run
+/// # use leat_client::*;
+/// # use std::time::Duration;
+/// # use leat_client::windows::*;
+/// # async fn guide() -> Result<(), Error> {
+/// let definition = Aggregation::of("clicks")
+///     .key(field::<String>("page"))
+///     .window(Window::tumbling(Duration::from_secs(60)))
+///     .aggregate("clicks", count())
+///     .output::<serde_json::Value>("views")?;
+/// # Ok(()) }
+/// ```
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Aggregation<K = ()> {
@@ -102,6 +122,7 @@ impl Aggregation {
             topic: topic.into(),
             start: Start::Earliest,
             event_time: None,
+            has_unordered_history: false,
             idle_timeout: None,
             filter: None,
             key: Vec::new(),
@@ -131,16 +152,37 @@ impl<K> Aggregation<K> {
     }
 
     /// Takes the event time from a field, in milliseconds since the Unix epoch. By default, it is
-    /// the record's timestamp.
+    /// the record's timestamp. For text, use [`event_time_rfc3339`](Self::event_time_rfc3339).
     pub fn event_time(mut self, field: Field<i64>) -> Self {
-        self.spec.event_time = Some(EventTime { column: field.column, format: None });
+        self.spec.event_time = Some(EventTime { column: field.column, format: TimeFormat::EpochMillis });
+        self
+    }
+
+    /// Takes the event time from a field such as `2026-03-01T09:30:00.123456+01:00`, as `chrono` and
+    /// `jiff` write it. It can have up to nine fractional digits, and is truncated to milliseconds.
+    /// Times without an offset are UTC. A record with a leap second is rejected.
+    ///
+    /// ```
+    /// # use leat_client::windows::{Aggregation, field};
+    /// let orders = Aggregation::of("orders").event_time_rfc3339(field("placed_at")).unordered_history();
+    /// ```
+    pub fn event_time_rfc3339(mut self, field: Field<String>) -> Self {
+        self.spec.event_time = Some(EventTime { column: field.column, format: TimeFormat::Rfc3339 });
+        self
+    }
+
+    /// Closes no window until the pipeline has read the records that exist when it is created, so
+    /// that none of them is late, whatever their order. Use it for a topic that was loaded from a
+    /// file or a table. All windows of that history are open at once. It needs Leat 0.4.0.
+    pub fn unordered_history(mut self) -> Self {
+        self.spec.has_unordered_history = true;
         self
     }
 
     /// Takes the event time from a textual field. `format` is a pattern of Java's
-    /// `DateTimeFormatter`, such as `yyyy-MM-dd'T'HH:mm:ssX`. Times without a zone are UTC.
+    /// `DateTimeFormatter`, such as `dd.MM.yyyy HH:mm`. Times without a zone are UTC.
     pub fn event_time_with_format(mut self, field: Field<String>, format: impl Into<String>) -> Self {
-        self.spec.event_time = Some(EventTime { column: field.column, format: Some(format.into()) });
+        self.spec.event_time = Some(EventTime { column: field.column, format: TimeFormat::Pattern(format.into()) });
         self
     }
 

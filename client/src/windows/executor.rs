@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use serde_json::{Map, Value as Json};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::session::SessionSource;
 use crate::baseline::Baseline;
 use crate::net::Backoff;
 pub(super) use crate::sql::FailureKind;
-use crate::sql::{DiscoveryError, Event, Sql};
-use crate::{Admin, AdminConfig, Consumer, Error, IsolationLevel, OffsetReset};
+use crate::sql::{Event, Sql};
+use crate::{AdminConfig, Consumer, Error, IsolationLevel, OffsetReset};
 
 /// What statements returned.
 #[derive(Debug, Default)]
@@ -34,37 +34,11 @@ impl StatementError {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Executor(Arc<Shared>);
-
-#[derive(Debug)]
-struct Shared {
-    config: AdminConfig,
-    admin: Admin,
-    /// The HTTP address to use instead of looking for one.
-    fixed_address: Option<String>,
-    /// The session to clone for each request. `None` after its broker has failed.
-    session: Mutex<Option<Sql>>,
-}
+pub(super) struct Executor(Arc<SessionSource>);
 
 impl Executor {
     pub(super) async fn connect(config: AdminConfig, fixed_address: Option<String>) -> Result<Executor, Error> {
-        let admin = config.clone().build().await?;
-        let executor = Executor(Arc::new(Shared { config, admin, fixed_address, session: Mutex::new(None) }));
-        executor.session().await?;
-        Ok(executor)
-    }
-
-    async fn session(&self) -> Result<Sql, Error> {
-        let Shared { config, admin, fixed_address, session } = &*self.0;
-        if let Some(session) = session.lock().clone() {
-            return Ok(session);
-        }
-        let new = match fixed_address {
-            Some(address) => Sql::new(address).secured(config)?,
-            None => Sql::discover(admin, config).await.map_err(DiscoveryError::into_error)?,
-        };
-        *session.lock() = Some(new.clone());
-        Ok(new)
+        Ok(Executor(SessionSource::connect(config, fixed_address).await?))
     }
 
     /// Runs statements until they succeed or fail permanently, for at most
@@ -90,25 +64,21 @@ impl Executor {
                 if let Err(error) = current.and_then(|current| baseline.check(statements, &current)) {
                     return Err(StatementError::of_request(error));
                 }
-                match self.run_once(statements).await {
+                let result = self.0.run(|session| Self::run_once(session, statements)).await;
+                match result.map_err(StatementError::of_request).flatten() {
                     Err(StatementError { kind: FailureKind::Retriable, error }) => last_error = Some(error),
                     result => return result,
                 }
-                *self.0.session.lock() = None;
+                self.0.start_health_check();
                 failures += 1;
                 self.back_off(failures).await;
             }
         };
         let result = timeout_at(deadline, attempts).await;
-        result.unwrap_or_else(|_| {
-            // The broker may hang rather than refuse connections.
-            *self.0.session.lock() = None;
-            Err(StatementError::of_request(Error::timeout("a SQL statement", limit, last_error)))
-        })
+        result.unwrap_or_else(|_| Err(StatementError::of_request(Error::timeout("a SQL statement", limit, last_error))))
     }
 
-    async fn run_once(&self, statements: &str) -> Result<Output, StatementError> {
-        let mut session = self.session().await.map_err(StatementError::of_request)?;
+    async fn run_once(mut session: Sql, statements: &str) -> Result<Output, StatementError> {
         let mut events = session.run(statements).await.map_err(StatementError::of_request)?;
         let (mut output, mut columns) = (Output::default(), Vec::new());
         loop {
@@ -150,6 +120,7 @@ impl Executor {
             .auto_offset_reset(OffsetReset::Earliest)
             .allow_auto_create_topics(false);
         config.common = self.0.config.common.clone();
+        config.fails_on_recreated_topic = true;
         config.build().await
     }
 }

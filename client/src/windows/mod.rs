@@ -57,6 +57,7 @@ mod pipelines;
 mod quote;
 mod results;
 mod schema;
+mod session;
 mod statements;
 mod table;
 

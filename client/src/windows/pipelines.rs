@@ -17,6 +17,15 @@ const RACE_ATTEMPTS_MAX: u32 = 8;
 const TOPIC_CHECKS_MAX: u32 = 4;
 
 /// Manages windowed aggregations in a Leat cluster. Cheap to clone.
+///
+/// ```no_run
+/// # use leat_client::*;
+/// # use leat_client::windows::*;
+/// # async fn guide(definition: Definition<String, serde_json::Value>) -> Result<(), Error> {
+/// let pipelines = Pipelines::connect(Admin::builder().bootstrap("localhost:9092")).await?;
+/// let views = pipelines.create(&definition).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Pipelines {
     executor: Executor,

@@ -2,19 +2,14 @@
 
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::{Stream, stream};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json};
-use tokio::time::timeout;
 
 use super::executor::Executor;
 use super::statements::Statements;
-use crate::{Consumer, ConsumerRecord, Error, RecordField, Start, Uuid};
-
-/// How often an idle stream checks whether its topic was replaced.
-const TOPIC_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+use crate::{Consumer, ConsumerRecord, Error, RecordField, Start};
 
 /// The result of one window and key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,8 +36,6 @@ pub(super) enum Tombstones {
 pub struct Results<K, V> {
     consumer: Consumer,
     statements: Arc<Statements>,
-    /// The id that the output topic had at the start. The offsets mean nothing in another one.
-    topic_id: Option<Uuid>,
     tombstones: Tombstones,
     result_types: PhantomData<fn() -> (K, V)>,
 }
@@ -62,8 +55,7 @@ impl<K: DeserializeOwned, V: DeserializeOwned> Results<K, V> {
         for partition in &partitions {
             consumer.position(partition).await?;
         }
-        let topic_id = consumer.cached_topic_id(&statements.name);
-        Ok(Self { consumer, topic_id, statements: statements.clone(), tombstones, result_types: PhantomData })
+        Ok(Self { consumer, statements: statements.clone(), tombstones, result_types: PhantomData })
     }
 
     /// Waits for the next result. Cancel safe: dropping the future loses none.
@@ -74,13 +66,7 @@ impl<K: DeserializeOwned, V: DeserializeOwned> Results<K, V> {
     /// created again, every call fails with [`Error::Invalid`].
     pub async fn recv(&self) -> Result<Windowed<K, V>, Error> {
         loop {
-            let received = timeout(TOPIC_CHECK_INTERVAL, self.consumer.recv()).await;
-            let name = &self.statements.name;
-            if self.consumer.cached_topic_id(name).zip(self.topic_id).is_some_and(|(current, first)| current != first) {
-                return Err(Error::Invalid(format!("{name:?} was deleted and created again: read its results anew")));
-            }
-            let Ok(record) = received else { continue };
-            let record = record?;
+            let record = self.consumer.recv().await?;
             if record.value.is_some() || self.tombstones == Tombstones::Report {
                 return decode_record(&self.statements, &record);
             }

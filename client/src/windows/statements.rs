@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::aggregation::{Emit, Spec, WindowKind};
+use super::aggregation::{Emit, Spec, TimeFormat, WindowKind};
 use super::field::{Aggregate, Column, Function, Literal, Location, Predicate};
 use super::quote::{identifier, literal, milliseconds, string, timestamp};
 use super::schema::{Names, Schema};
@@ -166,9 +166,17 @@ fn used_columns(spec: &Spec) -> Result<Vec<&Column>, Error> {
 fn source_options(spec: &Spec, schema: &mut Schema) -> Result<String, Error> {
     let mut options = vec![format!("kafka_topic={}", string(&spec.topic)), "value_format='JSON'".to_owned()];
     if let Some(event_time) = &spec.event_time {
-        let column = schema.add_computed("event_time", &schema.reference(&event_time.column));
-        options.push(format!("timestamp={}", string(&column)));
-        options.extend(event_time.format.iter().map(|format| format!("timestamp_format={}", string(format))));
+        let mut time = schema.reference(&event_time.column);
+        if matches!(event_time.format, TimeFormat::Rfc3339) {
+            time = format!("CAST({time} AS TIMESTAMP)");
+        }
+        options.push(format!("timestamp={}", string(&schema.add_computed("event_time", &time))));
+        if let TimeFormat::Pattern(pattern) = &event_time.format {
+            options.push(format!("timestamp_format={}", string(pattern)));
+        }
+    }
+    if spec.has_unordered_history {
+        options.push("history='unordered'".to_owned());
     }
     match spec.idle_timeout {
         Some(Some(timeout)) => options.push(format!("idle='{} ms'", positive("the idle timeout", timeout)?)),

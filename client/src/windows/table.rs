@@ -131,6 +131,16 @@ impl<K: Serialize + DeserializeOwned, V: DeserializeOwned> WindowedTable<K, V> {
     /// Returns the current result of each window of a key, ordered by start. With
     /// [`Emit::Final`](super::Emit::Final), a window has a result only once it has closed.
     ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # use leat_client::windows::*;
+    /// # async fn guide(views: WindowedTable<String, serde_json::Value>) -> Result<(), Error> {
+    /// for window in views.get("home").await? {
+    ///     println!("{}: {}", window.start_ms, window.value);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Timeout`] if the pipeline is paused or stopped, or does not catch up within
     /// [`catch_up_timeout`](Self::catch_up_timeout). [`Error::Invalid`] if a result does not fit
@@ -160,6 +170,15 @@ impl<K: Serialize + DeserializeOwned, V: DeserializeOwned> WindowedTable<K, V> {
     /// Streams the results from the output topic, from `start` on. Those of one key are in order.
     /// Unless the aggregation has [`Emit::Final`](super::Emit::Final), a later result for a window
     /// and key replaces the earlier one.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # use leat_client::windows::*;
+    /// # async fn guide(views: WindowedTable<String, serde_json::Value>) -> Result<(), Error> {
+    /// let results = views.results(Start::Latest).await?;
+    /// println!("{:?}", results.recv().await?);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Invalid`] for session windows without `Emit::Final`, whose results are retracted

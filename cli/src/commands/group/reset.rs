@@ -1,12 +1,9 @@
 //! `leat group reset`: changes a group's committed offsets.
 
-use std::collections::BTreeMap;
-
-use leat_client::cluster_api::offsets::{PartitionOffsets, Reset};
-use leat_client::{Consumer, TopicPartition};
+use leat_client::{GroupReset, OffsetChange, Start};
 use serde_json::json;
 
-use super::progress::{Progress, is_share_group};
+use super::progress::Progress;
 use crate::partitions;
 use crate::position::{self, Position};
 use crate::session::{Connection, WithConsumer};
@@ -64,13 +61,6 @@ pub(crate) struct Args {
     connection: Connection<WithConsumer>,
 }
 
-/// A planned change of a partition's committed offset.
-struct Change {
-    partition: TopicPartition,
-    current_offset: Option<i64>,
-    new_offset: i64,
-}
-
 pub(crate) async fn run(args: Args) -> Result<()> {
     let admin = args.connection.admin().await?;
     let consumer = args.connection.consumer().await?;
@@ -85,22 +75,26 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         let members = format_count(members as u64, "member");
         return Err(Error::Failed(format!("group {} has {members}: stop them before resetting it", args.group)));
     }
-    let committed = progress.iter().flat_map(|progress| &progress.partitions);
-    let committed = committed
-        .filter(|(_, entry)| entry.exists)
-        .filter_map(|(partition, entry)| Some((partition.clone(), entry.committed.as_ref()?.offset)));
-    let changes = plan(&args, &consumer, &committed.collect()).await?;
-    if args.execute {
-        let offsets = changes.iter().map(|change| (change.partition.clone(), change.new_offset));
-        let results = if progress.as_ref().is_some_and(|progress| is_share_group(&progress.group)) {
-            admin.alter_share_group_offsets(&args.group, &offsets.collect::<Vec<_>>()).await?
-        } else {
-            let offsets: Vec<_> = offsets.map(|(partition, to)| (partition, to.into())).collect();
-            admin.alter_group_offsets(&args.group, &offsets).await?
-        };
-        for result in results {
-            result?;
+    let partitions = match &args.topic {
+        Some(topic) => partitions::find(&args.connection, &consumer, topic, &args.partition).await?,
+        None => {
+            let all = progress.into_iter().flat_map(|progress| progress.partitions);
+            all.filter(|(_, entry)| entry.exists && entry.committed.is_some()).map(|(partition, _)| partition).collect()
         }
+    };
+    let reset = match args.to {
+        Some(Position::Earliest) => GroupReset::to(Start::Earliest),
+        Some(Position::Latest) => GroupReset::to(Start::Latest),
+        Some(Position::Offset(offset)) => GroupReset::to(Start::Offset(offset)),
+        Some(Position::Last(count)) => GroupReset::to(Start::Last(count)),
+        Some(Position::Time(timestamp)) => GroupReset::to(Start::Timestamp(timestamp)),
+        None => GroupReset::shift(args.shift.unwrap_or_default()),
+    };
+    let reset = reset.partitions(partitions).isolation_level(consumer.isolation_level()).dry_run(!args.execute);
+    let changes = admin.reset_group(&args.group, reset).await?;
+    if changes.is_empty() {
+        let (group, verb) = (&args.group, if args.shift.is_some() { "shift" } else { "reset" });
+        report!("Warning: group {group} has no committed offset to {verb} there; use --topic and --to.");
     }
     print_changes(&args, &changes)?;
     if members > 0 {
@@ -111,48 +105,10 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     Ok(())
 }
 
-async fn plan(args: &Args, consumer: &Consumer, committed: &BTreeMap<TopicPartition, i64>) -> Result<Vec<Change>> {
-    let selected_partitions = match &args.topic {
-        Some(topic) => partitions::find(&args.connection, consumer, topic, &args.partition).await?,
-        None => committed.keys().cloned().collect(),
-    };
-    let reset = match args.to {
-        Some(Position::Earliest) => Reset::Earliest,
-        Some(Position::Latest) => Reset::Latest,
-        Some(Position::Offset(offset)) => Reset::Offset(offset),
-        Some(Position::Last(count)) => Reset::Last(count),
-        Some(Position::Time(timestamp)) => Reset::Timestamp(timestamp),
-        None => Reset::Shift(args.shift.unwrap_or_default()),
-    };
-    let starts = consumer.beginning_offsets(&selected_partitions).await?;
-    // Before the lookup by time, so that a record appended between the two is not skipped.
-    let ends = consumer.end_offsets(&selected_partitions).await?;
-    let mut by_time = BTreeMap::new();
-    if let Reset::Timestamp(timestamp) = reset {
-        let times: Vec<_> = selected_partitions.iter().map(|partition| (partition.clone(), timestamp)).collect();
-        by_time.extend(consumer.offsets_for_times(&times).await?);
-    }
-    let change = |partition: TopicPartition| {
-        let offsets = PartitionOffsets {
-            start: *starts.get(&partition)?,
-            end: *ends.get(&partition)?,
-            committed: committed.get(&partition).copied(),
-            at_timestamp: by_time.get(&partition).copied().flatten().map(|(offset, _)| offset),
-        };
-        Some(Change { new_offset: reset.resolve(offsets)?, current_offset: offsets.committed, partition })
-    };
-    let changes: Vec<_> = selected_partitions.into_iter().filter_map(change).collect();
-    if changes.is_empty() {
-        let (group, verb) = (&args.group, if args.shift.is_some() { "shift" } else { "reset" });
-        report!("Warning: group {group} has no committed offset to {verb} there; use --topic and --to.");
-    }
-    Ok(changes)
-}
-
-fn print_changes(args: &Args, changes: &[Change]) -> Result<()> {
+fn print_changes(args: &Args, changes: &[OffsetChange]) -> Result<()> {
     let mut out = Out::stdout();
     let mut table = Table::list(&["topic", "partition", "from", "to"]);
-    for Change { partition, current_offset, new_offset } in changes {
+    for OffsetChange { partition, from: current_offset, to: new_offset, .. } in changes {
         if args.json {
             out.json(&json!({
                 "topic": &*partition.topic,

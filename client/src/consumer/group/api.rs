@@ -2,31 +2,32 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
-use leat_protocol::Str;
-use leat_protocol::messages::Request;
-use tokio::time::Instant;
+use leat_protocol::{ErrorCode, Str};
 
+use super::committer::not_owned;
 use super::listener::DynRebalanceListener;
-use super::membership::leave_request;
 use super::topics::{self, Subscription};
-use super::{Commit, Group, RebalanceListener, Shared, consumer_membership};
+use super::{Commit, Group, RebalanceListener, Shared};
 use crate::committed;
-use crate::consumer::Inner;
+use crate::consumer::processed::topic_ids;
+use crate::log_limit::warn_limited;
 use crate::net::Connection;
 use crate::trace::spans;
-use crate::{CommittedOffset, Consumer, ConsumerRecord, Error, GroupProtocol, TopicPartition};
-
-/// How long a dropped consumer keeps its connections open to wait for the coordinator's response to
-/// a join or leave request.
-pub(super) const LEAVE_ON_DROP_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::{CommittedOffset, Consumer, ConsumerRecord, Error, TopicPartition};
 
 impl Consumer {
     /// Subscribes to topics and joins the group `group.id`, which assigns this member a share of
     /// their partitions. Replaces any earlier subscription and its listener. Partitions are
     /// assigned during later polls. They start at the committed offset, or else according to
     /// `auto.offset.reset`.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// consumer.subscribe(&["orders", "refunds"]).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// There is no `group.id`, or partitions were assigned manually.
@@ -50,6 +51,13 @@ impl Consumer {
     /// Subscribes to all topics whose whole name matches a regular expression. New topics are
     /// discovered within `metadata.max.age.ms`.
     ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// consumer.subscribe_pattern("orders-.*").await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// Same as [`subscribe`](Consumer::subscribe), or the expression is invalid.
     pub async fn subscribe_pattern(&self, pattern: &str) -> Result<(), Error> {
@@ -71,14 +79,15 @@ impl Consumer {
     /// if this future is dropped.
     ///
     /// # Errors
-    /// The consumer is closed.
+    /// The consumer is closed, or a callback has panicked.
     pub async fn unsubscribe(&self) -> Result<(), Error> {
         self.inner.check_open()?;
+        self.inner.state.lock().finish_callers_records();
         match &self.inner.group {
-            Some(group) if group.is_member() => group.leave().await,
+            Some(group) if group.is_member() => group.leave().await?,
             _ => self.inner.replace_assignment(&[]),
         }
-        Ok(())
+        self.inner.state.lock().check_panic()
     }
 
     async fn update_subscription(
@@ -88,7 +97,8 @@ impl Consumer {
     ) -> Result<(), Error> {
         self.inner.check_open()?;
         let group = self.group()?;
-        group.wait_until_left().await;
+        group.wait_until_left().await?;
+        self.inner.state.lock().check_panic()?;
         if !group.is_subscribed() && !self.assignment().is_empty() {
             let reason = "partitions were assigned manually; unsubscribe from them before subscribing to topics";
             return Err(Error::Invalid(reason.to_owned()));
@@ -96,7 +106,12 @@ impl Consumer {
         if let Subscription::Topics(topics) = &subscription {
             self.inner.cluster.track(topics);
         }
-        self.inner.state.lock().clear_group_error();
+        if !group.is_subscribed() {
+            let mut state = self.inner.state.lock();
+            state.clear_group_error();
+            state.first_topic_ids.clear();
+        }
+        group.gate.restart_poll_timer();
         group.set_subscription(subscription, |shared| shared.listener = listener);
         Ok(())
     }
@@ -104,6 +119,16 @@ impl Consumer {
     /// Commits the position of each partition, so that all records returned by `poll` count as
     /// processed. With `enable.auto.offset.store` disabled, commits the offsets that the
     /// application has stored. Retries transient errors.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// match consumer.commit().await {
+    ///     Err(error) if error.kind() == ErrorKind::Rebalanced => eprintln!("records will repeat: {error}"),
+    ///     result => result?,
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// There is no `group.id`, or the commit took longer than `default.api.timeout.ms`.
@@ -120,11 +145,18 @@ impl Consumer {
     /// There is no `group.id`, or the consumer is closed. The future returns all other errors.
     pub fn commit_async(&self) -> Result<Commit, Error> {
         self.inner.check_open()?;
-        let positions = self.inner.state.lock().offsets_to_commit(&self.inner.config);
-        Ok(self.group()?.committer.commit(positions))
+        let group = self.group()?;
+        let mut state = self.inner.state.lock();
+        if let Some(error) = state.fatal_group_error() {
+            return Ok(Commit::failed(error));
+        }
+        state.finish_callers_records();
+        // Under the lock, so that older positions cannot be queued after these.
+        Ok(group.commit(state.offsets_to_commit(&self.inner.config)))
     }
 
-    /// Commits the given offsets, each being the offset of the next record to read.
+    /// Commits the given offsets, each being the offset of the next record to read. A member that
+    /// does not own one of the partitions overwrites its owner's offset, and logs a warning.
     ///
     /// # Errors
     /// Same as [`commit`](Consumer::commit).
@@ -133,17 +165,48 @@ impl Consumer {
         offsets: impl IntoIterator<Item = (TopicPartition, CommittedOffset)>,
     ) -> Result<(), Error> {
         self.inner.check_open()?;
-        let commit = self.group()?.committer.commit(offsets.into_iter().collect());
-        spans::around(self.commit_span(), commit).await
+        let (group, offsets) = (self.group()?, HashMap::from_iter(offsets));
+        let count = offsets.len();
+        let offsets = self.inner.state.lock().bind(offsets);
+        if offsets.len() < count {
+            let reason =
+                "an offset lies beyond the position in a recreated topic; seek first if it is meant for the new topic";
+            return Err(Error::broker(ErrorCode::ILLEGAL_GENERATION, Some(reason), "commit"));
+        }
+        if let Some((partition, _)) = offsets.iter().find(|(_, offset)| offset.assignment_id.is_none())
+            && group.is_member()
+        {
+            warn_limited!(
+                self.inner.cluster.log_limit(), partition, %partition,
+                "committing an offset of a partition that this member does not own; it overwrites the owner's"
+            );
+        }
+        spans::around(self.commit_span(), group.commit(offsets)).await
     }
 
     /// Commits the offsets after these records. All records before them in their partitions count
     /// as processed, too.
     ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # use std::time::Duration;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// let records = consumer.poll(Duration::from_secs(1)).await?;
+    /// println!("{records:?}");
+    /// consumer.commit_records(&records).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
-    /// Same as [`commit`](Consumer::commit).
+    /// Same as [`commit`](Consumer::commit). If a partition has been revoked, the others are committed,
+    /// and the error has the kind [`Rebalanced`](crate::ErrorKind::Rebalanced).
     pub async fn commit_records<'a>(&self, records: impl IntoIterator<Item = &'a ConsumerRecord>) -> Result<(), Error> {
-        self.commit_offsets(committed::offsets_after(records)).await
+        self.inner.check_open()?;
+        let (group, offsets) = (self.group()?, committed::offsets_after(records));
+        let mut offsets = self.inner.state.lock().bind(offsets);
+        let revoked = offsets.extract_if(|_, offset| offset.assignment_id.is_none() && group.is_member()).last();
+        spans::around(self.commit_span(), group.commit(offsets)).await?;
+        revoked.map_or(Ok(()), |(partition, _)| Err(not_owned(&partition)))
     }
 
     /// Stores offsets for the next automatic or manual commit, each being the offset of the next
@@ -166,6 +229,15 @@ impl Consumer {
 
     /// Stores the offsets after these records. All records before them in their partitions count as
     /// processed, too.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(consumer: Consumer) -> Result<(), Error> {
+    /// let record = consumer.recv().await?;
+    /// println!("{record:?}");
+    /// consumer.store_records([&record])?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// Same as [`store_offsets`](Consumer::store_offsets).
@@ -201,7 +273,17 @@ impl Consumer {
     /// Returns the group id, and the member id and generation with which this consumer commits.
     pub(crate) fn group_member(&self) -> Result<(&Str, committed::ConsumerGroupMetadata), Error> {
         let group = self.group()?;
-        Ok((group.coordinator.group(), group.identity()?))
+        Ok((group.coordinator.group(), group.identity(&self.inner)?))
+    }
+
+    /// Returns the offsets that do not belong to deleted topics, and the ids of their topics.
+    pub(crate) fn offsets_with_topic_ids(
+        &self,
+        offsets: HashMap<TopicPartition, CommittedOffset>,
+    ) -> (HashMap<TopicPartition, CommittedOffset>, committed::TopicIds) {
+        let offsets = self.inner.state.lock().bind(offsets);
+        let topic_ids = topic_ids(offsets.iter());
+        (offsets.into_iter().map(|(partition, offset)| (partition, offset.committed)).collect(), topic_ids)
     }
 
     fn commit_span(&self) -> tracing::Span {
@@ -219,84 +301,12 @@ fn topic_name_set<T: AsRef<str>>(topics: &[T]) -> BTreeSet<Str> {
 
 impl Group {
     /// Atomically sets the subscription and applies `change` to the shared state.
-    fn set_subscription(&self, subscription: Subscription, change: impl FnOnce(&mut Shared)) {
-        self.gate.on_poll(Instant::now());
+    pub(super) fn set_subscription(&self, subscription: Subscription, change: impl FnOnce(&mut Shared)) {
         let mut shared = self.shared.lock();
         change(&mut shared);
         shared.subscription = subscription;
         shared.subscription_version += 1;
         drop(shared);
         self.shared_changed.notify_one();
-    }
-
-    /// Performs a final commit and leaves the group.
-    pub(in crate::consumer) async fn close(&self, inner: &Inner) {
-        if self.is_member() {
-            self.leave().await;
-        } else if inner.config.enable_auto_commit {
-            let positions = inner.state.lock().offsets_to_commit(&inner.config);
-            if let Err(error) = self.committer.commit(positions).await {
-                tracing::warn!(%error, "positions could not be committed before the consumer was closed");
-                inner.record_close_error(error);
-            }
-        }
-    }
-
-    /// Sends a leave request without waiting, so that other members take over now rather than after
-    /// `session.timeout.ms`. `on_done` runs when the coordinator responds, or immediately if there
-    /// is nothing to send.
-    pub(in crate::consumer) fn leave_in_background(&self, on_done: impl FnOnce() + Send + 'static) {
-        let mut shared = self.shared.lock();
-        let identity = shared.identity.clone();
-        if shared.join_pending && !shared.task_finished {
-            // The coordinator may already have added the member. The member task awaits the join
-            // response, then leaves.
-            shared.after_leave = Some(Box::new(on_done));
-            return;
-        }
-        drop(shared);
-        match self.protocol {
-            GroupProtocol::Classic => {
-                self.send_leave(
-                    leave_request(self.coordinator.group(), &identity, "the consumer was dropped"),
-                    on_done,
-                );
-            }
-            GroupProtocol::Consumer => {
-                self.send_leave(consumer_membership::leave_request(self.coordinator.group(), &identity), on_done)
-            }
-        }
-    }
-
-    /// Called when the member task has finished.
-    pub(super) fn on_task_finished(&self) {
-        let mut shared = self.shared.lock();
-        shared.task_finished = true;
-        let after_leave = shared.after_leave.take();
-        drop(shared);
-        after_leave.into_iter().for_each(|on_done| self.leave_in_background(on_done));
-        // Callers must not wait for a task that has finished.
-        self.left_version.send_replace(u64::MAX);
-    }
-
-    fn send_leave<R: Request>(&self, request: Option<R>, on_done: impl FnOnce() + Send + 'static) {
-        let Some((request, connection)) = request.zip(self.coordinator.existing_connection()) else { return on_done() };
-        let Ok(version) = connection.version::<R>(None) else { return on_done() };
-        connection.send(&request, version, LEAVE_ON_DROP_TIMEOUT, Some(Box::new(|_| on_done())));
-    }
-
-    /// Makes the member leave the group, and waits until that is done.
-    async fn leave(&self) {
-        if self.is_subscribed() {
-            self.set_subscription(Subscription::Unsubscribed, |_| self.gate.set_leaving(true));
-        }
-        self.wait_until_left().await;
-    }
-
-    /// If the member is leaving, waits until it has left.
-    pub(in crate::consumer) async fn wait_until_left(&self) {
-        let mut left_version = self.left_version.subscribe();
-        let version = self.unsubscribed_version();
-        _ = left_version.wait_for(|left_version| version.is_none_or(|version| *left_version >= version)).await;
     }
 }

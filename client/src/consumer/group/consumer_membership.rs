@@ -66,10 +66,11 @@ pub(super) struct ConsumerMembership {
     owned_partitions: Vec<TopicPartition>,
     topic_names: BTreeMap<Uuid, Str>,
     /// Whether topic ids have been resolved to names since the last assignment arrived. If so, a
-    /// topic id without a name belongs to a deleted topic.
+    /// topic id without a name is left out until the next heartbeat.
     names_resolved: bool,
-    /// The target assignment, until it is reconciled.
-    target_assignment: Option<AssignmentById>,
+    /// The coordinator's latest assignment.
+    assignment: AssignmentById,
+    is_reconciled: bool,
     /// Whether the next heartbeat must include all fields, because the coordinator may not have
     /// them.
     needs_full_heartbeat: bool,
@@ -80,6 +81,9 @@ pub(super) struct ConsumerMembership {
     next_heartbeat_at: Option<Instant>,
     /// The member epoch that the in-flight heartbeat carries; `None` if there is no such heartbeat.
     in_flight_epoch: Option<i32>,
+    heartbeat_sent_at: Option<Instant>,
+    /// When the last request was sent whose response confirmed that the member owns its partitions.
+    confirmed_at: Option<Instant>,
     last_poll_at: Option<Instant>,
     /// Whether the member left because the application did not poll in time.
     poll_expired: bool,
@@ -103,13 +107,16 @@ impl ConsumerMembership {
             owned_partitions: Vec::new(),
             topic_names: BTreeMap::new(),
             names_resolved: false,
-            target_assignment: None,
+            assignment: Vec::new(),
+            is_reconciled: true,
             needs_full_heartbeat: true,
             reported_partitions: None,
             heartbeat_interval: Duration::ZERO,
             consecutive_failures: 0,
             next_heartbeat_at: None,
             in_flight_epoch: None,
+            heartbeat_sent_at: None,
+            confirmed_at: None,
             last_poll_at: None,
             poll_expired: false,
         }
@@ -117,6 +124,11 @@ impl ConsumerMembership {
 
     pub(super) fn identity(&self) -> &ConsumerGroupMetadata {
         &self.identity
+    }
+
+    /// Until when no other member can own this member's partitions.
+    pub(super) fn lease_end(&self) -> Option<Instant> {
+        Some(self.confirmed_at? + self.settings.lease())
     }
 
     pub(super) fn topics(&self) -> &BTreeSet<Str> {
@@ -171,7 +183,7 @@ impl ConsumerMembership {
         };
         self.reported_partitions = Some(self.owned_partitions.clone());
         self.needs_full_heartbeat = false;
-        self.in_flight_epoch = Some(self.member_epoch);
+        (self.in_flight_epoch, self.heartbeat_sent_at) = (Some(self.member_epoch), Some(now));
         Some(request)
     }
 
@@ -203,7 +215,11 @@ impl ConsumerMembership {
                 }
             }
             Event::TopicNames(names) => {
-                (self.topic_names, self.names_resolved) = (names, true);
+                // A lagging broker omits topics.
+                let is_assigned = |id: &Uuid| self.assignment.iter().any(|topic| topic.topic_id == *id);
+                self.topic_names.retain(|id, name| is_assigned(id) && !names.values().any(|other| other == name));
+                self.topic_names.extend(names);
+                self.names_resolved = true;
                 if self.phase == Phase::ResolvingTopics {
                     self.phase = Phase::Stable;
                 }
@@ -262,28 +278,27 @@ impl ConsumerMembership {
 
     /// Takes the next step towards the target assignment.
     fn reconcile(&mut self) {
-        let Some(target) = &self.target_assignment else { return };
-        if !self.names_resolved && target.iter().any(|topic| !self.topic_names.contains_key(&topic.topic_id)) {
+        if self.is_reconciled {
+            return;
+        }
+        if !self.names_resolved && self.has_unnamed_topic() {
             self.phase = Phase::ResolvingTopics;
             self.pending_action = Some(Action::ResolveTopics(self.topics.clone()));
             return;
         }
-        let resolved =
-            target.iter().filter_map(|topic| Some((self.topic_names.get(&topic.topic_id)?, &topic.partitions)));
-        let mut all: Vec<TopicPartition> = resolved
-            .flat_map(|(name, assigned)| assigned.iter().map(|partition| TopicPartition::new(name.clone(), *partition)))
-            .collect();
-        all.sort();
+        let all = self.assigned_partitions();
         let revoked: Vec<_> =
             self.owned_partitions.iter().filter(|assigned| !all.contains(assigned)).cloned().collect();
         if !revoked.is_empty() {
             return self.revoke(revoked, AfterRevoke::Assign);
         }
-        self.target_assignment = None;
-        let added = all.iter().filter(|partition| !self.owned_partitions.contains(partition)).cloned().collect();
+        self.is_reconciled = true;
+        if self.has_unnamed_topic() && all == self.owned_partitions {
+            return;
+        }
         self.owned_partitions.clone_from(&all);
         self.phase = Phase::Assigning;
-        self.pending_action = Some(Action::Assign { all, added });
+        self.pending_action = Some(Action::Assign(all));
     }
 
     fn revoke(&mut self, partitions: Vec<TopicPartition>, after: AfterRevoke) {
@@ -306,11 +321,9 @@ impl ConsumerMembership {
                     Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));
                 // Changes since the request was sent are reported immediately.
                 if !self.needs_full_heartbeat && self.reported_partitions.as_ref() == Some(&self.owned_partitions) {
-                    self.next_heartbeat_at = Some(now + self.heartbeat_interval);
+                    self.next_heartbeat_at = Some(now + self.settings.within_lease(self.heartbeat_interval));
                 }
-                if let Some(assignment) = response.assignment {
-                    (self.target_assignment, self.names_resolved) = (Some(assignment.topic_partitions), false);
-                }
+                self.on_assignment(response.assignment.map(|assignment| assignment.topic_partitions));
                 return;
             }
             Ok(response) => match response.error_message {
@@ -338,6 +351,39 @@ impl ConsumerMembership {
         }
     }
 
+    /// Handles the assignment of a successful heartbeat, which is `None` if it has not changed.
+    fn on_assignment(&mut self, assignment: Option<AssignmentById>) {
+        // The broker that did not know a topic's name may have been lagging.
+        if assignment.is_some() || self.has_unnamed_topic() {
+            (self.is_reconciled, self.names_resolved) = (false, false);
+        }
+        if let Some(assignment) = assignment {
+            self.assignment = assignment;
+        }
+        // Until the member has reported a revocation, the rebalance timeout can remove it.
+        let assigned = self.assigned_partitions();
+        if self.reported_partitions.iter().flatten().all(|reported| assigned.binary_search(reported).is_ok()) {
+            self.confirmed_at = self.heartbeat_sent_at;
+        }
+    }
+
+    fn has_unnamed_topic(&self) -> bool {
+        self.assignment.iter().any(|topic| !self.topic_names.contains_key(&topic.topic_id))
+    }
+
+    /// The coordinator's assignment, sorted, without the topics whose names are unknown.
+    fn assigned_partitions(&self) -> Vec<TopicPartition> {
+        let named = self
+            .assignment
+            .iter()
+            .filter_map(|topic| Some((self.topic_names.get(&topic.topic_id)?, &topic.partitions)));
+        let mut all: Vec<TopicPartition> = named
+            .flat_map(|(name, assigned)| assigned.iter().map(|partition| TopicPartition::new(name.clone(), *partition)))
+            .collect();
+        all.sort();
+        all
+    }
+
     /// Handles being fenced or removed by the coordinator. Other members may own this member's
     /// partitions now, so it rejoins without any.
     fn on_fenced(&mut self, now: Instant) {
@@ -348,7 +394,7 @@ impl ConsumerMembership {
 
     fn reset_epoch(&mut self) {
         (self.member_epoch, self.identity.generation) = (JOIN_EPOCH, -1);
-        (self.target_assignment, self.reported_partitions) = (None, None);
+        (self.assignment, self.is_reconciled, self.reported_partitions) = (Vec::new(), true, None);
         self.needs_full_heartbeat = true;
     }
 

@@ -2,7 +2,8 @@
 //! polls, because only then has it processed the records that it received earlier.
 //!
 //! The member requests a pause for the rebalance. The next poll, or one that is already waiting,
-//! grants it and returns no records until the member is done.
+//! grants it and returns no records until the member is done. Nor are records returned once the
+//! member's [`Lease`] has ended.
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -11,8 +12,30 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub(super) struct PollGate {
     state: Mutex<State>,
-    /// Wakes the member when the pause is granted or the awaited poll occurs.
+    /// Wakes the member when the awaited poll occurs.
     wake_member: Notify,
+    pause_granted: Notify,
+}
+
+/// How long the assigned partitions are certain to have no other owner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lease {
+    /// The application assigns the partitions.
+    Unlimited,
+    /// The coordinator cannot remove the member before this time.
+    Until(Instant),
+    /// The consumer is subscribed, but not a member.
+    None,
+}
+
+/// Whether the application may receive records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::consumer) enum Access {
+    Open,
+    /// Not until a rebalance has ended, or the coordinator has renewed the lease.
+    Suspended,
+    /// Never again from the current assignment.
+    Lost,
 }
 
 #[derive(Debug)]
@@ -25,6 +48,18 @@ struct State {
     /// Whether the application has unsubscribed, which implies that it has processed all its
     /// records. It receives no more.
     leaving: bool,
+    lease: Lease,
+}
+
+impl State {
+    fn access(&self, now: Instant) -> Access {
+        match self.lease {
+            Lease::None => Access::Lost,
+            Lease::Until(end) if end <= now => Access::Suspended,
+            _ if self.pause_granted || self.leaving => Access::Suspended,
+            _ => Access::Open,
+        }
+    }
 }
 
 /// Keeps polls from returning records until dropped.
@@ -36,9 +71,11 @@ pub(super) struct RebalancePauseGuard<'a> {
 impl Drop for RebalancePauseGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.gate.state.lock();
-        (state.pause_requested, state.pause_granted) = (false, false);
-        // Restart the `max.poll.interval.ms` timer.
-        state.last_poll_at = Instant::now();
+        state.pause_requested = false;
+        if std::mem::take(&mut state.pause_granted) {
+            // Restart the `max.poll.interval.ms` timer.
+            state.last_poll_at = Instant::now();
+        }
         drop(state);
         self.wake_polls.notify_waiters();
     }
@@ -52,13 +89,13 @@ impl PollGate {
             pause_requested: false,
             pause_granted: false,
             leaving: false,
+            lease: Lease::Unlimited,
         };
-        Self { state: Mutex::new(state), wake_member: Notify::new() }
+        Self { state: Mutex::new(state), wake_member: Notify::new(), pause_granted: Notify::new() }
     }
 
-    /// Called when the application polls. Returns `Some` if it may receive records, `None` while
-    /// its assignment is changing.
-    pub(super) fn on_poll(&self, now: Instant) -> Option<()> {
+    /// Called when the application polls.
+    pub(super) fn on_poll(&self, now: Instant) -> Access {
         let mut state = self.state.lock();
         state.last_poll_at = now;
         if state.awaits_poll {
@@ -67,15 +104,27 @@ impl PollGate {
         }
         if state.pause_requested && !state.pause_granted {
             state.pause_granted = true;
-            self.wake_member.notify_one();
+            self.pause_granted.notify_one();
         }
-        (!state.pause_granted && !state.leaving).then_some(())
+        state.access(now)
     }
 
-    /// Whether the application may receive records. Does not count as a poll.
-    pub(super) fn can_return_records(&self) -> bool {
-        let state = self.state.lock();
-        !state.pause_granted && !state.leaving
+    pub(super) fn restart_poll_timer(&self) {
+        self.state.lock().last_poll_at = Instant::now();
+    }
+
+    /// Does not count as a poll.
+    pub(super) fn access(&self, now: Instant) -> Access {
+        self.state.lock().access(now)
+    }
+
+    /// Returns whether this changes the access.
+    pub(super) fn set_lease(&self, lease: Lease) -> bool {
+        let mut state = self.state.lock();
+        let now = Instant::now();
+        let before = state.access(now);
+        state.lease = lease;
+        state.access(now) != before
     }
 
     /// Returns the time of the last poll, or `now` while the assignment is changing or the member
@@ -102,7 +151,7 @@ impl PollGate {
         state.leaving = leaving;
         if leaving && state.pause_requested && !state.pause_granted {
             state.pause_granted = true;
-            self.wake_member.notify_one();
+            self.pause_granted.notify_one();
         }
     }
 
@@ -118,7 +167,7 @@ impl PollGate {
         }
         wake_polls.notify_waiters();
         while !self.state.lock().pause_granted {
-            self.wake_member.notified().await;
+            self.pause_granted.notified().await;
         }
         guard
     }
@@ -132,16 +181,16 @@ mod tests {
     #[test]
     fn a_rebalance_pause_is_granted_by_a_poll_and_withholds_records_until_it_ends() {
         let (gate, wake_polls) = (PollGate::new(Instant::now()), Notify::new());
-        assert!(gate.on_poll(Instant::now()).is_some());
+        assert!(gate.on_poll(Instant::now()) == Access::Open);
         let poll = wake_polls.notified();
         let mut pending = Box::pin(gate.pause_for_rebalance(&wake_polls));
         assert!(pending.as_mut().now_or_never().is_none(), "the application has not polled yet");
         assert!(poll.now_or_never().is_some(), "a waiting poll is woken");
-        assert!(gate.on_poll(Instant::now()).is_none());
+        assert!(gate.on_poll(Instant::now()) == Access::Suspended);
         let guard = pending.now_or_never().expect("granted");
-        assert!(gate.on_poll(Instant::now()).is_none());
+        assert!(gate.on_poll(Instant::now()) == Access::Suspended);
         drop(guard);
-        assert!(gate.on_poll(Instant::now()).is_some());
+        assert!(gate.on_poll(Instant::now()) == Access::Open);
     }
 
     #[test]
@@ -151,10 +200,10 @@ mod tests {
         assert!(pending.as_mut().now_or_never().is_none());
         gate.set_leaving(true);
         drop(pending.now_or_never().expect("granted"));
-        assert!(gate.on_poll(Instant::now()).is_none());
+        assert!(gate.on_poll(Instant::now()) == Access::Suspended);
         assert!(gate.pause_for_rebalance(&wake_polls).now_or_never().is_some());
         gate.set_leaving(false);
-        assert!(gate.on_poll(Instant::now()).is_some());
+        assert!(gate.on_poll(Instant::now()) == Access::Open);
         assert!(gate.pause_for_rebalance(&wake_polls).now_or_never().is_none());
     }
 
@@ -163,8 +212,8 @@ mod tests {
         let (gate, wake_polls) = (PollGate::new(Instant::now()), Notify::new());
         let mut pending = Box::pin(gate.pause_for_rebalance(&wake_polls));
         assert!(pending.as_mut().now_or_never().is_none());
-        assert!(gate.on_poll(Instant::now()).is_none());
+        assert!(gate.on_poll(Instant::now()) == Access::Suspended);
         drop(pending);
-        assert!(gate.on_poll(Instant::now()).is_some());
+        assert!(gate.on_poll(Instant::now()) == Access::Open);
     }
 }

@@ -14,10 +14,12 @@ mod assignor;
 mod committer;
 mod consumer_membership;
 mod gate;
+mod leave;
 mod listener;
 mod member;
 mod membership;
 mod protocol;
+mod rebalance;
 mod topics;
 
 use std::sync::Arc;
@@ -25,23 +27,29 @@ use std::time::Duration;
 
 use leat_protocol::{ErrorCode, Str};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub use assignor::{PartitionAssignor, SubscribedTopics, Subscriber};
 pub use committer::Commit;
+pub(super) use gate::Access;
 pub use listener::RebalanceListener;
 
+use super::processed::BoundOffsets;
 use crate::cluster::Cluster;
 use crate::committed::ConsumerGroupMetadata;
 use crate::coordinator::Coordinator;
 use crate::net::Backoff;
+use crate::random::watch;
 use crate::{ConsumerConfig, Error, GroupProtocol};
 use committer::Committer;
 use gate::PollGate;
 use listener::DynRebalanceListener;
 use membership::Settings;
 use topics::Subscription;
+
+/// The shortest time between two automatic commits of a poll that is waiting.
+const IDLE_COMMIT_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// The group state of a consumer that has a `group.id`. Its `gate` stops polls from returning
 /// records while a rebalance revokes partitions.
@@ -50,6 +58,11 @@ pub(super) struct Group {
     protocol: GroupProtocol,
     committer: Committer,
     gate: PollGate,
+    /// Held by the task that changes the assignment.
+    rebalance_lock: tokio::sync::Mutex<()>,
+    /// The task in which a callback of the listener is running.
+    callback_task: watch::Sender<Option<tokio::task::Id>>,
+    /// Lock order: the consumer's state before this.
     shared: Mutex<Shared>,
     /// Wakes the member task when `shared` changes.
     shared_changed: Notify,
@@ -94,6 +107,8 @@ impl Group {
                 protocol: config.group_protocol,
                 committer: Committer::default(),
                 gate: PollGate::new(Instant::now()),
+                rebalance_lock: tokio::sync::Mutex::default(),
+                callback_task: watch::Sender::default(),
                 shared: Mutex::default(),
                 shared_changed: Notify::new(),
                 left_version: watch::Sender::default(),
@@ -104,11 +119,12 @@ impl Group {
     /// Spawns the member task and the committer task.
     pub(super) fn start(self: &Arc<Self>, inner: &Arc<super::Inner>) {
         tokio::spawn(member::run(inner.clone(), self.clone()));
-        let (group, closed) = (self.clone(), inner.closed.subscribe());
+        let (inner, group, closed) = (inner.clone(), self.clone(), inner.closed.subscribe());
         tokio::spawn(async move {
             tokio::select! {
-                () = committer::run(group.clone()) => {}
+                biased;
                 () = crate::cluster::until_closed(closed) => group.committer.close(),
+                () = committer::run(&inner, &group) => {}
             }
         });
     }
@@ -141,25 +157,45 @@ impl Group {
         self.left_version.send_replace(version);
     }
 
-    /// Whether a [`PartitionStream`](crate::PartitionStream) may return records now.
-    pub(super) fn can_return_records(&self) -> bool {
-        self.gate.can_return_records()
+    /// The topics that the application has subscribed to by name.
+    pub(super) fn subscribed_topics(&self) -> Vec<Str> {
+        match &self.shared.lock().subscription {
+            Subscription::Topics(topics) => topics.iter().cloned().collect(),
+            Subscription::Unsubscribed | Subscription::Pattern(_) => Vec::new(),
+        }
     }
 
-    /// Called when the application polls. Returns false if no records may be returned now.
-    pub(super) fn on_poll(&self, inner: &super::Inner) -> bool {
-        let now = Instant::now();
-        if self.gate.on_poll(now).is_none() {
-            return false;
-        }
-        if inner.config.enable_auto_commit {
+    /// Whether the caller is a callback of the listener.
+    pub(super) fn is_in_callback(&self) -> bool {
+        self.callback_task.borrow().is_some_and(|id| tokio::task::try_id() == Some(id))
+    }
+
+    /// Called when the application reads. Only a poll lets a rebalance proceed.
+    pub(super) fn on_read(&self, inner: &super::Inner, is_poll: bool, now: Instant) -> Access {
+        let access = if is_poll { self.gate.on_poll(now) } else { self.gate.access(now) };
+        if access == Access::Open && inner.config.enable_auto_commit {
             self.commit_if_due(inner, now);
         }
-        true
+        access
     }
 
-    /// Commits the offsets of the records returned by earlier polls, if `auto.commit.interval.ms`
-    /// has passed.
+    /// When a waiting reader has to call [`Self::on_read`] again: to commit, and because a poll that
+    /// waits has to renew `max.poll.interval.ms`.
+    pub(super) fn next_poll_at(&self, config: &ConsumerConfig, now: Instant) -> Instant {
+        let renew_at = now + config.max_poll_interval / 4;
+        let commit_at = self.shared.lock().next_commit_at.filter(|at| *at >= now);
+        commit_at.map_or(renew_at, |at| at.max(now + IDLE_COMMIT_INTERVAL_MIN).min(renew_at))
+    }
+
+    /// Queues a commit. That of a manual assignment stays valid if its partitions are unassigned.
+    fn commit(&self, mut offsets: BoundOffsets) -> Commit {
+        if !self.is_member() {
+            offsets.values_mut().for_each(|offset| offset.assignment_id = None);
+        }
+        self.committer.commit(offsets)
+    }
+
+    /// Commits the offsets of the processed records, if `auto.commit.interval.ms` has passed.
     fn commit_if_due(&self, inner: &super::Inner, now: Instant) {
         let mut shared = self.shared.lock();
         let interval = inner.config.auto_commit_interval;
@@ -169,22 +205,23 @@ impl Group {
         }
         shared.next_commit_at = Some(now + interval);
         drop(shared);
-        if self.identity().is_ok() {
-            drop(self.committer.commit(inner.state.lock().offsets_to_commit(&inner.config)));
-        }
+        drop(self.commit(inner.state.lock().offsets_to_commit(&inner.config)));
     }
 
     /// Returns the member id and generation to commit with now. Fails if the consumer is subscribed
     /// but has no generation.
-    fn identity(&self) -> Result<ConsumerGroupMetadata, Error> {
-        let shared = self.shared.lock();
-        if shared.identity.generation < 0 && !matches!(shared.subscription, Subscription::Unsubscribed) {
+    fn identity(&self, inner: &super::Inner) -> Result<ConsumerGroupMetadata, Error> {
+        if let Some(error) = inner.state.lock().fatal_group_error() {
+            return Err(error);
+        }
+        let identity = self.shared.lock().identity.clone();
+        if identity.generation < 0 && self.is_member() {
             // A commit as a non-member could rewind the offsets that current members have
             // committed.
             let context = format!("commit by a consumer that is not in group {} now", self.coordinator.group());
             return Err(Error::broker(ErrorCode::UNKNOWN_MEMBER_ID, None, context));
         }
-        Ok(shared.identity.clone())
+        Ok(identity)
     }
 
     fn on_commit_rejected(&self, identity: &ConsumerGroupMetadata, error: &Error) {

@@ -7,6 +7,7 @@ use leat_protocol::{Str, Uuid};
 use tokio::time::Instant;
 
 use super::consumer_membership::ConsumerMembership;
+use super::gate::Lease;
 use super::membership::{Action, ClassicMembership, Event, Settings};
 use crate::GroupProtocol;
 use crate::committed::ConsumerGroupMetadata;
@@ -45,6 +46,16 @@ impl Member {
 
     pub(super) fn identity(&self) -> &ConsumerGroupMetadata {
         of!(self, member => member.identity())
+    }
+
+    pub(super) fn lease(&self, now: Instant) -> Lease {
+        if self.is_unsubscribed() {
+            Lease::Unlimited
+        } else if self.identity().generation < 0 {
+            Lease::None
+        } else {
+            Lease::Until(of!(self, member => member.lease_end()).unwrap_or(now))
+        }
     }
 
     /// The topics of all members, if this member is the leader of a classic group and so has to

@@ -123,7 +123,7 @@ impl Simulation {
         let mut identity = ProducerIdState::default();
         identity.set(ProducerIdAndEpoch { id: 7, epoch: 0 });
         Self {
-            queue: Queue::new("t".into(), 0),
+            queue: Queue::new("t".into(), 0, Default::default()),
             batch_config,
             identity,
             broker: Broker::default(),

@@ -1,6 +1,5 @@
 //! The transaction methods of [`Producer`].
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
@@ -39,6 +38,16 @@ impl Producer {
 
     /// Begins a transaction. Consumers with `read_committed` see the records sent from now on only
     /// after the commit, and then all of them.
+    ///
+    /// ```no_run
+    /// # use leat_client::*;
+    /// # async fn guide(producer: Producer) -> Result<(), Error> {
+    /// producer.begin_transaction()?;
+    /// drop(producer.send(ProducerRecord::to("debits").value("10")).await?);
+    /// drop(producer.send(ProducerRecord::to("credits").value("10")).await?);
+    /// producer.commit_transaction().await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// There is no `transactional.id`, a transaction is already open, or another producer has
@@ -85,14 +94,14 @@ impl Producer {
     ) -> Result<(), Error> {
         let transactions = self.transactions()?;
         transactions.check_open()?;
-        let offsets: HashMap<TopicPartition, CommittedOffset> = offsets.into_iter().collect();
+        let (offsets, topic_ids) = consumer.offsets_with_topic_ids(offsets.into_iter().collect());
         if offsets.is_empty() {
             return Ok(());
         }
         let (group, group_metadata) = consumer.group_member().map_err(|error| transactions.set_abort_only(error))?;
         let (result_sender, committed) = oneshot::channel();
         transactions.enqueue_offsets(
-            PendingTxnOffsets { group: group.clone(), group_metadata, offsets, result_sender },
+            PendingTxnOffsets { group: group.clone(), group_metadata, offsets, topic_ids, result_sender },
             &self.sender,
         )?;
         committed.await.unwrap_or(Err(Error::Closed))
@@ -156,6 +165,7 @@ impl Producer {
             .cluster
             .run_to_completion(async move { producer.transactions()?.abort(number, &producer.sender).await })
             .await??;
+        self.sender.topics.failures.clear();
         transactions.clear_ended();
         Ok(())
     }

@@ -19,6 +19,7 @@ pub(super) struct PendingTxnOffsets {
     pub(super) group: Str,
     pub(super) group_metadata: ConsumerGroupMetadata,
     pub(super) offsets: HashMap<TopicPartition, CommittedOffset>,
+    pub(super) topic_ids: crate::committed::TopicIds,
     pub(super) result_sender: oneshot::Sender<Result<(), Error>>,
 }
 

@@ -21,6 +21,9 @@ use crate::{Error, TopicPartition};
 const ADD_PARTITIONS_MAX_VERSION: i16 = 3;
 const TXN_V1_MAX_REQUEST_VERSION: i16 = 4;
 
+/// A topic that a group's coordinator has not known for this long was deleted.
+const METADATA_LAG_MAX: std::time::Duration = std::time::Duration::from_secs(5);
+
 impl TransactionManager {
     async fn call<T, F, Fut>(&self, operation: &str, sender: &Sender, attempt: F) -> Result<T, Error>
     where
@@ -110,7 +113,7 @@ impl TransactionManager {
     /// Commits a group's offsets in the transaction: AddOffsetsToTxn (protocol v1 only), then
     /// TxnOffsetCommit.
     pub(super) async fn commit_offsets(&self, sender: &Sender, pending: &PendingTxnOffsets) -> Result<(), Error> {
-        let PendingTxnOffsets { group, group_metadata, offsets, .. } = pending;
+        let PendingTxnOffsets { group, group_metadata, offsets, topic_ids, .. } = pending;
         let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = self.producer()?;
         let sends_add_offsets = !self.is_v2();
         if sends_add_offsets {
@@ -118,13 +121,31 @@ impl TransactionManager {
         } else {
             self.state.lock().is_started = true;
         }
+        let started = tokio::time::Instant::now();
         let coordinator = Coordinator::new(sender.cluster.clone(), group.clone());
         let producer =
             &committed::TxnProducer { transactional_id: self.id(), producer_id, producer_epoch, sends_add_offsets };
         let timeout = sender.config.common.request_timeout;
         let attempt = |connection: Arc<Connection>| async move {
             self.check_open()?;
-            committed::commit_in_transaction(&connection, timeout, group, group_metadata, producer, offsets).await
+            match committed::commit_in_transaction(
+                &connection,
+                timeout,
+                group,
+                group_metadata,
+                producer,
+                offsets,
+                topic_ids,
+            )
+            .await
+            {
+                Err(error)
+                    if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_ID) && started.elapsed() > METADATA_LAG_MAX =>
+                {
+                    Err(Error::Invalid(format!("the offsets of group {group} belong to a topic that was deleted")))
+                }
+                result => result,
+            }
         };
         coordinator.call("TxnOffsetCommit", sender.config.max_block, attempt).await
     }

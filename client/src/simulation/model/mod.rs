@@ -1,6 +1,8 @@
 //! A Kafka cluster with one topic, one transactional id and one group. It does no I/O, all brokers
 //! have current metadata, and no write is ever lost.
 
+mod classic_group;
+mod consumer_group;
 mod group;
 mod partition;
 mod transaction;
@@ -12,13 +14,13 @@ use leat_protocol::header::{RequestHeader, encode_response};
 use leat_protocol::messages::api_versions::*;
 use leat_protocol::messages::delete_topics::*;
 use leat_protocol::messages::metadata::*;
-use leat_protocol::messages::{
-    FindCoordinatorResponse, HeartbeatResponse, LeaveGroupResponse, SaslAuthenticateResponse, SaslHandshakeResponse,
-};
+use leat_protocol::messages::{FindCoordinatorResponse, SaslAuthenticateResponse, SaslHandshakeResponse};
 use leat_protocol::wire::{Part, Reader};
 use leat_protocol::{ApiKey, ErrorCode, Message, Uuid};
 
 use super::{BROKERS, Fault, PARTITIONS, TOPIC};
+pub(super) use consumer_group::SESSION_TIMEOUT;
+use group::Group;
 use partition::Partition;
 use transaction::TransactionalId;
 pub(super) use transaction::Writes;
@@ -33,6 +35,8 @@ pub(super) struct Call {
     pub(super) node: usize,
     pub(super) api: ApiKey,
     pub(super) fault: Option<Fault>,
+    /// Whether the model has seen this request, and had no response yet.
+    pub(super) is_held: bool,
 }
 
 #[derive(Default)]
@@ -46,7 +50,8 @@ pub(super) struct Model {
     /// The committed transactions that wrote anything.
     pub(super) commits: Vec<Writes>,
     pub(super) coverage: BTreeSet<&'static str>,
-    offsets: BTreeMap<i32, i64>,
+    pub(super) group: Group,
+    pub(super) offsets: BTreeMap<i32, i64>,
     transactional_id: TransactionalId,
     last_producer_id: i64,
 }
@@ -57,8 +62,15 @@ impl Model {
         Self { topic_id: Some(Uuid::from_u128(100)), partitions, ..Self::default() }
     }
 
-    /// Returns the response's frame, and how long the broker holds it back.
-    pub(super) fn handle(&mut self, call: Call, header: &RequestHeader, mut body: Reader) -> (Vec<u8>, Duration) {
+    /// Returns the response's frame, and how long the broker holds it back. `None` if the request
+    /// waits for other members.
+    pub(super) fn handle(
+        &mut self,
+        call: Call,
+        header: &RequestHeader,
+        mut body: Reader,
+    ) -> Option<(Vec<u8>, Duration)> {
+        let client_id = &header.client_id.clone().unwrap_or_default();
         let mut wait = Duration::ZERO;
         // Rows of `API maximum_version: |request| response`.
         macro_rules! serve {
@@ -86,16 +98,17 @@ impl Model {
             AddOffsetsToTxn 4: |request| { self.add_offsets_to_txn(call, request) }
             TxnOffsetCommit 5: |request| { self.txn_offset_commit(call, request) }
             EndTxn 5: |request| { self.end_txn(call, request) }
-            JoinGroup 5: |request| { group::join(request) }
-            SyncGroup 3: |request| { group::sync(request) }
-            Heartbeat 3: { HeartbeatResponse::default() }
-            LeaveGroup 3: { LeaveGroupResponse::default() }
-            OffsetCommit 8: |request| { self.offset_commit(request) }
-            OffsetFetch 7: |request| { self.offset_fetch(request) }
+            JoinGroup 5: |request| { self.join(call, client_id, request)? }
+            SyncGroup 3: |request| { self.sync(call, request)? }
+            Heartbeat 3: |request| { self.heartbeat(call, request) }
+            LeaveGroup 3: |request| { self.leave(call, request) }
+            ConsumerGroupHeartbeat 1: |request| { self.consumer_heartbeat(call, client_id, request) }
+            OffsetCommit 9: |request| { self.offset_commit(call, client_id, request) }
+            OffsetFetch 7: |request| { self.offset_fetch(call, request) }
             SaslHandshake 1: { SaslHandshakeResponse::default() }
             SaslAuthenticate 2: { authenticate() }
         };
-        (frame, wait)
+        Some((frame, wait))
     }
 
     fn api_versions(&self, apis: &[(ApiKey, i16)]) -> ApiVersionsResponse {

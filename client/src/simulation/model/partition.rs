@@ -10,7 +10,7 @@ use leat_protocol::messages::fetch::{FetchRequest, FetchResponse, FetchableTopic
 use leat_protocol::messages::list_offsets::*;
 use leat_protocol::messages::offset_for_leader_epoch::*;
 use leat_protocol::messages::produce::*;
-use leat_protocol::records::{self, BatchHeader};
+use leat_protocol::records::{self, BatchHeader, Builder, Compression};
 
 use super::{Call, Fault, Model, TOPIC};
 
@@ -75,6 +75,17 @@ impl Partition {
 }
 
 impl Model {
+    /// Appends one batch of unprocessed records, without a producer.
+    pub(in super::super) fn append(&mut self, index: i32, count: i64) {
+        let (partition, mut builder) = (&mut self.partitions[index as usize], Builder::new(Compression::None, None));
+        for offset in partition.end_offset()..partition.end_offset() + count {
+            builder.push(0, None, Some(&(offset as u32).to_be_bytes()), &[]);
+            self.group.unprocessed.insert((index, offset));
+        }
+        let batch = builder.finish().unwrap();
+        partition.append(BatchHeader::parse(&batch).unwrap(), &batch);
+    }
+
     pub(super) fn produce(&mut self, call: Call, mut request: ProduceRequest) -> ProduceResponse {
         let TopicProduceData { topic_id, name, partition_data } = request.topic_data.remove(0);
         let respond = |PartitionProduceData { index, records }| {
@@ -131,6 +142,11 @@ impl Model {
                 *wait = Duration::ZERO;
             }
             PartitionData {
+                error_code: if fetch.fetch_offset > partition.end_offset() {
+                    ErrorCode::OFFSET_OUT_OF_RANGE
+                } else {
+                    ErrorCode::NONE
+                },
                 partition_index: fetch.partition,
                 high_watermark: partition.end_offset(),
                 last_stable_offset: partition.end_offset(),

@@ -81,7 +81,11 @@ impl Model {
     }
 
     /// Runs an operation if the request has reached the coordinator, and applies its fault.
-    fn coordinate(&mut self, call: Call, operation: impl FnOnce(&mut Self) -> Result<(), ErrorCode>) -> ErrorCode {
+    pub(super) fn coordinate(
+        &mut self,
+        call: Call,
+        operation: impl FnOnce(&mut Self) -> Result<(), ErrorCode>,
+    ) -> ErrorCode {
         let code = match call.fault {
             _ if call.node != self.coordinator => ErrorCode::NOT_COORDINATOR,
             Some(Fault::Error) => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,

@@ -1,4 +1,4 @@
-//! The consumer's timing. Its tasks use unbiased `select!`, so these tests hold for any order.
+//! The consumer's timing.
 
 use leat_protocol::{ApiKey, ErrorCode};
 use tokio::time::{sleep, timeout};

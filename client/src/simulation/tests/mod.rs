@@ -4,6 +4,10 @@
 mod admin;
 mod connections;
 mod consumer;
+mod failover;
+mod groups;
+mod logging;
+mod ownership;
 mod producer;
 mod transactions;
 mod workloads;
@@ -13,10 +17,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use leat_tests::tier::seeds;
+use rand::RngExt as _;
 use tokio::time::timeout;
 
-use super::{Simulation, TOPIC, ms};
+use super::{Simulation, TOPIC, ms, random_delay};
 use crate::ProducerRecord;
+use crate::random::rng;
 
 /// A run that takes longer has hung.
 const RUN_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -37,13 +43,7 @@ fn run(seed: u64, test: &impl AsyncFn(&Simulation)) -> Simulation {
 
 /// Runs a test with each seed. Returns the faults and other cases that occurred.
 fn run_seeds(full_count: u64, test: impl AsyncFn(&Simulation)) -> BTreeSet<&'static str> {
-    let mut coverage = BTreeSet::new();
-    for seed in seeds(full_count) {
-        let simulation = run(seed, &test);
-        let state = simulation.state();
-        coverage.extend(state.faults.coverage.union(&state.model.coverage).copied());
-    }
-    coverage
+    seeds(full_count).flat_map(|seed| run(seed, &test).coverage()).collect()
 }
 
 /// The fixed timestamp keeps batch sizes independent of the wall clock.
@@ -57,5 +57,20 @@ fn assert_backoff(attempts: &[Duration], expected_ms: &[u64]) {
     assert_eq!(attempts.len(), expected_ms.len() + 1, "{attempts:?}");
     for (pair, expected) in attempts.windows(2).zip(expected_ms) {
         assert!((ms(expected * 8 / 10)..=ms(expected * 12 / 10 + 10)).contains(&(pair[1] - pair[0])), "{attempts:?}");
+    }
+}
+
+/// Polls a future at least once, and sometimes drops it before it completes.
+async fn maybe_drop<T>(simulation: &Simulation, future: impl Future<Output = T>) -> Option<T> {
+    let limit = if rng().random() { random_delay(500) } else { RUN_TIMEOUT };
+    timeout(limit, future).await.inspect_err(|_| simulation.cover("dropped future")).ok()
+}
+
+/// Asserts that two runs with one seed send the same requests at the same times.
+fn assert_reproducible(full_count: u64, test: impl AsyncFn(&Simulation)) {
+    for seed in seeds(full_count) {
+        let [first, second] = [(); 2].map(|()| run(seed, &test).state().trace.clone());
+        let difference = first.iter().zip(&second).find(|(first, second)| first != second);
+        assert_eq!((difference, first.len()), (None, second.len()), "LEAT_TEST_SEED={seed}");
     }
 }

@@ -67,3 +67,32 @@ async fn a_send_to_an_unknown_partition_fails_after_max_block() {
     assert!(error.is_retryable() && error.to_string().contains("3 partitions"), "{error}");
     assert_eq!(started_at.elapsed(), ms(500));
 }
+
+#[tokio::test(start_paused = true)]
+async fn batches_grow_only_on_a_link_that_carries_them_quickly() {
+    for (delay, sizes) in [(ms(10), 50_000..1_000_000), (ms(1500), 0..16_384)] {
+        let simulation = Simulation::start(0);
+        simulation.inject(ApiKey::Produce, Fault::SlowResponse(delay), 1000);
+        let producer = simulation.producer().delivery_timeout(ms(1_000_000)).build().await.unwrap();
+        for value in 0..8000_u32 {
+            drop(producer.send(record(0, 0).value(value.to_be_bytes().repeat(250))).await.unwrap());
+        }
+        producer.try_flush().await.unwrap();
+        let statistics = producer.statistics();
+        assert!(
+            sizes.contains(&(statistics.bytes / statistics.batches)) && statistics.waiting_bytes == 0,
+            "{statistics:?}"
+        );
+        assert!(simulation.state().model.partitions[0].values.iter().copied().eq(0..8000));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_close_does_not_return_the_records_of_an_aborted_transaction() {
+    let producer = Simulation::start(0).producer().transactional("id").linger(ms(5000)).build().await.unwrap();
+    producer.begin_transaction().unwrap();
+    let delivery = producer.send(record(0, 0)).await.unwrap();
+    producer.abort_transaction().await.unwrap();
+    delivery.await.unwrap_err();
+    producer.try_close().await.unwrap();
+}

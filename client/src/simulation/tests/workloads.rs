@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rand::RngExt as _;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use super::{RUN_TIMEOUT, record, run, run_seeds, seeds};
+use super::{RUN_TIMEOUT, assert_reproducible, maybe_drop, record, run_seeds};
 use crate::random::rng;
 use crate::simulation::faults::RANDOM_FAULTS;
 use crate::simulation::model::Writes;
@@ -54,11 +54,7 @@ fn a_seed_reproduces_its_run() {
         (true, variant) => produce(simulation, variant).await,
         (false, variant) => transact(simulation, variant).await,
     };
-    for seed in seeds(SEEDS / 4) {
-        let [first, second] = [(); 2].map(|()| run(seed, &workload).state().trace.clone());
-        let difference = first.iter().zip(&second).find(|(first, second)| first != second);
-        assert_eq!((difference, first.len()), (None, second.len()), "LEAT_TEST_SEED={seed}");
-    }
+    assert_reproducible(SEEDS / 4, workload);
 }
 
 fn assert_covered(coverage: &BTreeSet<&str>, cases: &[&[&str]]) {
@@ -71,12 +67,6 @@ fn random_producer(simulation: &Simulation) -> ProducerConfig {
     let config = simulation.producer().request_timeout(ms(1000)).max_block(ms(1500)).linger(random_delay(50));
     let config = config.max_in_flight(rng().random_range(1..=5)).batch_size(rng().random_range(0..200));
     config.buffer_memory(rng().random_range(200..2000))
-}
-
-/// Polls a future at least once, and sometimes drops it before it completes.
-async fn maybe_drop<T>(simulation: &Simulation, future: impl Future<Output = T>) -> Option<T> {
-    let limit = if rng().random() { random_delay(500) } else { RUN_TIMEOUT };
-    timeout(limit, future).await.inspect_err(|_| simulation.cover("dropped future")).ok()
 }
 
 async fn produce(simulation: &Simulation, records_expire: bool) {

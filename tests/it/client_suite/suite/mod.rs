@@ -18,6 +18,7 @@ mod memberships;
 mod per_partition;
 mod produce;
 mod proxy;
+mod resets;
 mod secured;
 mod sessions;
 mod shares;
@@ -46,6 +47,7 @@ pub(crate) use maintenance::*;
 pub(crate) use memberships::*;
 pub(crate) use per_partition::*;
 pub(crate) use produce::*;
+pub(crate) use resets::*;
 pub(crate) use secured::*;
 pub(crate) use sessions::*;
 pub(crate) use shares::*;
@@ -96,6 +98,7 @@ macro_rules! for_each_test {
             idempotent_producers_have_an_id_and_sequences,
             large_records_pass_and_too_large_ones_are_rejected,
             a_batch_too_large_for_the_broker_is_split,
+            batches_grow_under_load_within_the_limit_of_their_topic,
             acks_none_and_leader,
             sending_to_an_invalid_topic_or_partition_fails,
             a_closed_producer_rejects_records,
@@ -143,6 +146,9 @@ macro_rules! for_each_test {
             manually_assigned_partitions_start_at_the_committed_offsets,
             without_a_group_there_is_no_subscription,
             admin_lists_describes_alters_and_deletes_groups,
+            a_group_is_reset_unless_it_is_running,
+            a_recreated_topic_is_read_from_its_start_and_gets_no_old_offset,
+            a_recreated_topic_is_an_error_without_auto_offset_reset,
             members_share_partitions_with_every_assignor,
             eager_members_give_up_everything_and_cooperative_ones_only_what_moves,
             the_coordinator_moves_partitions_and_disturbs_nobody_else,

@@ -272,3 +272,27 @@ pub(crate) async fn a_closed_producer_rejects_records(bootstrap: &str) {
     assert_eq!(sent.await.unwrap().offset, 0, "close delivers what was sent");
     assert_eq!(producer.send(ProducerRecord::to(topic.as_str())).await.unwrap_err(), Error::Closed);
 }
+
+pub(crate) async fn batches_grow_under_load_within_the_limit_of_their_topic(bootstrap: &str) {
+    let topic = unique("growth");
+    create(bootstrap, NewTopic::new(topic.as_str()).partitions(1).config("max.message.bytes", "100000")).await;
+    // Returns the mean size of the batches. Without idempotence, a rejected batch would be overtaken.
+    let burst = async |producer: &Producer| {
+        let (before, mut deliveries) = (producer.statistics(), Vec::new());
+        for _ in 0..500 {
+            deliveries.push(producer.send(ProducerRecord::to(topic.as_str()).value(vec![7; 4000])).await.unwrap());
+        }
+        let written = futures_util::future::try_join_all(deliveries).await.unwrap();
+        assert!(written.is_sorted_by_key(|record| record.offset));
+        let after = producer.statistics();
+        (after.bytes - before.bytes) / (after.batches - before.batches)
+    };
+    let builder = Producer::builder().bootstrap(bootstrap).enable_idempotence(Some(false));
+    let growing = builder.clone().build().await.unwrap();
+    growing.send(ProducerRecord::to(topic.as_str())).await.unwrap().await.unwrap();
+    leat_tests::wait::wait_until_async("the batches have grown", async || burst(&growing).await > 60_000).await;
+    for fixed in [builder.clone().batch_size(16_384), builder.set("batch.size", "16384").unwrap()] {
+        let fixed = fixed.build().await.unwrap();
+        assert!(burst(&fixed).await.max(burst(&fixed).await) <= 16_384);
+    }
+}

@@ -10,12 +10,11 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::committed::ResultsByPartition;
-use crate::{CommittedOffset, Error, TopicPartition};
-
-pub(super) type Offsets = HashMap<TopicPartition, CommittedOffset>;
+use crate::consumer::processed::{BoundOffset, BoundOffsets};
+use crate::{Error, TopicPartition};
 
 /// Offsets, each with the sequence number of its commit.
-pub(super) type SequencedOffsets = HashMap<TopicPartition, (u64, CommittedOffset)>;
+pub(super) type SequencedOffsets = HashMap<TopicPartition, (u64, BoundOffset)>;
 
 #[derive(Debug, Default)]
 pub(super) struct CommitQueue {
@@ -50,7 +49,12 @@ struct Waiter {
 }
 
 impl CommitQueue {
-    pub(super) fn commit(&mut self, offsets: Offsets, now: Instant, result_sender: oneshot::Sender<Result<(), Error>>) {
+    pub(super) fn commit(
+        &mut self,
+        offsets: BoundOffsets,
+        now: Instant,
+        result_sender: oneshot::Sender<Result<(), Error>>,
+    ) {
         if offsets.is_empty() {
             _ = result_sender.send(Ok(()));
             return;
@@ -68,7 +72,16 @@ impl CommitQueue {
             last_retryable_error: None,
             result_sender,
         });
+        self.retry_offsets.retain(|partition, _| !offsets.contains_key(partition));
         self.ready_offsets.extend(offsets.into_iter().map(|(partition, offset)| (partition, (sequence, offset))));
+    }
+
+    /// Returns the sequence numbers of the unfinished commits of these partitions, oldest first.
+    pub(super) fn pending(&self, partitions: &[TopicPartition]) -> impl Iterator<Item = u64> {
+        let waiters = self.waiters.iter();
+        waiters
+            .filter(|it| partitions.iter().any(|partition| it.remaining_partitions.contains(partition)))
+            .map(|it| it.sequence)
     }
 
     /// Stops accepting commits and fails all waiters.
@@ -172,7 +185,8 @@ mod tests {
 
         fn commit(&mut self, offsets: &[(i32, i64)]) -> oneshot::Receiver<Result<(), Error>> {
             let (outcome, receiver) = oneshot::channel();
-            let offsets = offsets.iter().map(|(partition, offset)| (part(*partition), (*offset).into()));
+            let offsets =
+                offsets.iter().map(|(partition, offset)| (part(*partition), BoundOffset::unbound((*offset).into())));
             self.queue.commit(offsets.collect(), self.now, outcome);
             receiver
         }
@@ -181,7 +195,7 @@ mod tests {
         fn sent(&mut self) -> (SequencedOffsets, Vec<(i32, i64)>) {
             let sent = self.queue.take(self.now).unwrap_or_default();
             let mut offsets: Vec<_> =
-                sent.iter().map(|(partition, (_, offset))| (partition.partition, offset.offset)).collect();
+                sent.iter().map(|(partition, (_, offset))| (partition.partition, offset.committed.offset)).collect();
             offsets.sort_unstable();
             (sent, offsets)
         }
@@ -251,6 +265,20 @@ mod tests {
         assert_eq!((old.try_recv(), new.try_recv()), (Ok(Ok(())), Ok(Ok(()))));
         harness.wait(1000);
         assert!(harness.sent().1.is_empty());
+    }
+
+    #[test]
+    fn a_commit_during_the_backoff_of_an_earlier_one_is_not_overwritten() {
+        let mut harness = Harness::new();
+        let mut old = harness.commit(&[(0, 5)]);
+        let (sent, _) = harness.sent();
+        harness.respond(sent, &[(0, ErrorCode::STALE_MEMBER_EPOCH)]);
+        drop(harness.commit(&[(0, 9)]));
+        let (sent, _) = harness.sent();
+        harness.respond(sent, &[]);
+        assert_eq!(old.try_recv(), Ok(Ok(())));
+        harness.wait(1000);
+        assert_eq!(harness.sent().1, []);
     }
 
     #[test]

@@ -75,7 +75,7 @@ impl Harness {
         harness.heartbeat(1, Some(partitions));
         assert_eq!(harness.next(), Some(Action::ResolveTopics(["t".into()].into())));
         harness.step(Event::TopicNames([(TOPIC, "t".into())].into()));
-        assert_eq!(harness.next(), Some(Action::Assign { all: parts(partitions), added: parts(partitions) }));
+        assert_eq!(harness.next(), Some(Action::Assign(parts(partitions))));
         harness.step(Event::Assigned);
         harness
     }
@@ -109,7 +109,7 @@ fn moved_partitions_are_revoked_and_reported_immediately() {
     harness.advance(5);
     assert_eq!(harness.heartbeat(1, None).topic_partitions, None, "it owns them until they are revoked");
     harness.step(Event::Revoked);
-    assert_eq!(harness.next(), Some(Action::Assign { all: parts(&[1]), added: Vec::new() }));
+    assert_eq!(harness.next(), Some(Action::Assign(parts(&[1]))));
     harness.step(Event::Assigned);
     let reported = harness.heartbeat(2, None).topic_partitions.map(|topics| topics[0].partitions.clone());
     assert_eq!((reported, harness.member.identity().generation), (Some(vec![1]), 2));
@@ -126,7 +126,7 @@ fn a_fenced_member_revokes_everything_before_it_rejoins() {
         harness.step(Event::Revoked);
         let retry = harness.heartbeat(7, Some(&[0]));
         assert_eq!((retry.member_epoch, retry.topic_partitions), (0, Some(Vec::new())));
-        assert_eq!(harness.next(), Some(Action::Assign { all: parts(&[0]), added: parts(&[0]) }));
+        assert_eq!(harness.next(), Some(Action::Assign(parts(&[0]))));
     }
 }
 

@@ -9,7 +9,7 @@
 //!
 //! Eager members revoke all partitions before they join. Cooperative members (KIP-429) retain them,
 //! revoke only those that the new assignment moves elsewhere, and rejoin so that the new owners get
-//! them. Heartbeats continue in all phases except Joining.
+//! them. Heartbeats continue in all phases, except in Joining if no partition is retained.
 
 mod requests;
 mod responses;
@@ -44,6 +44,19 @@ pub(super) struct Settings {
     pub(super) heartbeat_interval: Duration,
     pub(super) max_poll_interval: Duration,
     pub(super) retry_backoff: Backoff,
+}
+
+impl Settings {
+    /// How long after a successful heartbeat the coordinator cannot remove the member: it waits for
+    /// the session timeout, or for the rebalance timeout, which is `max.poll.interval.ms`.
+    pub(super) fn lease(&self) -> Duration {
+        self.session_timeout.min(self.max_poll_interval.max(Duration::from_secs(1)))
+    }
+
+    /// Shortens a heartbeat interval if the lease would end between two heartbeats.
+    pub(super) fn within_lease(&self, interval: Duration) -> Duration {
+        interval.min(self.lease() / 2)
+    }
 }
 
 /// An input to the state machine.
@@ -85,11 +98,8 @@ pub(super) enum Action {
         partitions: Vec<TopicPartition>,
         lost: bool,
     },
-    /// Replace the assignment with `all`, of which `added` are new.
-    Assign {
-        all: Vec<TopicPartition>,
-        added: Vec<TopicPartition>,
-    },
+    /// Replace the assignment.
+    Assign(Vec<TopicPartition>),
     Leave(LeaveGroupRequest),
     /// Leave a consumer group.
     LeaveConsumerGroup(ConsumerGroupHeartbeatRequest),
@@ -156,6 +166,10 @@ pub(super) struct ClassicMembership {
     next_heartbeat_at: Option<Instant>,
     /// The generation that the in-flight heartbeat carries; `None` if there is no such heartbeat.
     in_flight_generation: Option<i32>,
+    heartbeat_sent_at: Option<Instant>,
+    sync_sent_at: Option<Instant>,
+    /// When the last request was sent whose response confirmed that the member owns its partitions.
+    confirmed_at: Option<Instant>,
     last_poll_at: Option<Instant>,
     /// Whether the member left because the application did not poll in time.
     poll_expired: bool,
@@ -183,6 +197,9 @@ impl ClassicMembership {
             retry_at: None,
             next_heartbeat_at: None,
             in_flight_generation: None,
+            heartbeat_sent_at: None,
+            sync_sent_at: None,
+            confirmed_at: None,
             last_poll_at: None,
             poll_expired: false,
         }
@@ -191,6 +208,11 @@ impl ClassicMembership {
     /// The member id and generation that commits have to carry.
     pub(super) fn identity(&self) -> &ConsumerGroupMetadata {
         &self.identity
+    }
+
+    /// Until when no other member can own this member's partitions.
+    pub(super) fn lease_end(&self) -> Option<Instant> {
+        Some(self.confirmed_at? + self.settings.lease())
     }
 
     /// If this member is the group leader, returns the topics of all members, whose metadata it has
@@ -227,6 +249,9 @@ impl ClassicMembership {
         {
             self.start_join();
         }
+        if matches!(self.pending_action, Some(Action::Sync(_))) {
+            self.sync_sent_at = Some(now);
+        }
         self.pending_action.take()
     }
 
@@ -239,6 +264,7 @@ impl ClassicMembership {
             return None;
         }
         self.in_flight_generation = Some(self.identity.generation);
+        self.heartbeat_sent_at = Some(now);
         Some(self.heartbeat_request())
     }
 
@@ -358,10 +384,9 @@ impl ClassicMembership {
 
     fn assign(&mut self, mut all: Vec<TopicPartition>) {
         all.sort();
-        let added = all.iter().filter(|partition| !self.owned_partitions.contains(partition)).cloned().collect();
         self.owned_partitions.clone_from(&all);
         self.phase = Phase::Assigning;
-        self.pending_action = Some(Action::Assign { all, added });
+        self.pending_action = Some(Action::Assign(all));
     }
 
     fn revoke(&mut self, partitions: Vec<TopicPartition>, after: AfterRevoke) {
@@ -412,7 +437,10 @@ impl ClassicMembership {
     }
 
     fn should_heartbeat(&self) -> bool {
-        let idle = matches!(self.phase, Phase::Unsubscribed | Phase::Joining | Phase::Failed { .. });
+        let idle = match self.phase {
+            Phase::Joining => self.owned_partitions.is_empty(),
+            _ => matches!(self.phase, Phase::Unsubscribed | Phase::Failed { .. }),
+        };
         !idle && self.identity.generation >= 0
     }
 

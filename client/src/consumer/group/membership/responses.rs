@@ -35,7 +35,7 @@ impl ClassicMembership {
         self.selected_assignor = Some(assignor);
         self.identity.generation = response.generation_id;
         self.identity.member_id = response.member_id;
-        self.next_heartbeat_at = Some(now + self.settings.heartbeat_interval);
+        self.next_heartbeat_at = Some(now + self.settings.within_lease(self.settings.heartbeat_interval));
         self.leader_snapshot = None;
         if response.leader != self.identity.member_id {
             return self.sync(Vec::new());
@@ -70,6 +70,7 @@ impl ClassicMembership {
             self.rejoin_reason = Some("the assignment is not for the current subscription");
             return self.schedule_join();
         }
+        self.confirmed_at = self.confirmed_at.max(self.sync_sent_at);
         self.last_assignment = Some((assignor.name().into(), all.clone(), self.identity.generation));
         let revoked: Vec<_> = self.owned_partitions.iter().filter(|owned| !all.contains(owned)).cloned().collect();
         if revoked.is_empty() { self.assign(all) } else { self.revoke(revoked, AfterRevoke::Assign(all)) }
@@ -77,12 +78,18 @@ impl ClassicMembership {
 
     pub(super) fn on_heartbeat_response(&mut self, now: Instant, result: Result<HeartbeatResponse, Error>) {
         let Some(generation) = self.in_flight_generation.take() else { return };
-        self.next_heartbeat_at = Some(now + self.settings.heartbeat_interval);
+        self.next_heartbeat_at = Some(now + self.settings.within_lease(self.settings.heartbeat_interval));
         if generation != self.identity.generation {
             return;
         }
+        // A rebalance has a timeout only for the members that have not joined it.
+        let is_joining = matches!(self.phase, Phase::Joining);
+        let confirms = |code| code == ErrorCode::NONE || (code == ErrorCode::REBALANCE_IN_PROGRESS && is_joining);
         let error = match result {
-            Ok(response) if !response.error_code.is_err() => return,
+            Ok(response) if confirms(response.error_code) => {
+                self.confirmed_at = self.confirmed_at.max(self.heartbeat_sent_at);
+                return;
+            }
             Ok(response) => Error::broker(response.error_code, None, self.error_context("heartbeat")),
             Err(error) => error,
         };
@@ -110,6 +117,8 @@ impl ClassicMembership {
                 self.reset_generation(true);
                 self.request_rejoin("the coordinator does not know the member");
             }
+            // The response to the join, which has the new generation, is on its way.
+            Some(ErrorCode::ILLEGAL_GENERATION) if matches!(self.phase, Phase::Joining) => {}
             Some(ErrorCode::ILLEGAL_GENERATION) => {
                 self.reset_generation(false);
                 self.request_rejoin("the member's generation is stale");

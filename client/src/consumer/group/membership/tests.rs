@@ -108,7 +108,7 @@ impl Harness {
     fn stable(assignor: Assignor, partition_indexes: &[i32]) -> Self {
         let mut harness = Self::new(&[assignor]);
         harness.become_member(1, assignor, partition_indexes);
-        let expected = Action::Assign { all: parts(partition_indexes), added: parts(partition_indexes) };
+        let expected = Action::Assign(parts(partition_indexes));
         assert_eq!(harness.next(), Some(expected));
         harness.step(Event::Assigned);
         assert_eq!(harness.next(), None);
@@ -238,7 +238,7 @@ fn an_eager_member_revokes_everything_before_it_rejoins() {
     assert_eq!(harness.next(), None, "it waits for the application and keeps sending heartbeats");
     harness.step(Event::Revoked);
     harness.become_member(2, Assignor::Range, &[1]);
-    assert_eq!(harness.next(), Some(Action::Assign { all: parts(&[1]), added: parts(&[1]) }));
+    assert_eq!(harness.next(), Some(Action::Assign(parts(&[1]))));
 }
 
 #[test]
@@ -255,10 +255,10 @@ fn a_cooperative_member_revokes_moved_partitions_and_rejoins() {
     harness.step(Event::Synced(Ok(sync_response(&[1]))));
     assert_eq!(harness.next(), Some(Action::Revoke { partitions: parts(&[0]), lost: false }));
     harness.step(Event::Revoked);
-    assert_eq!(harness.next(), Some(Action::Assign { all: parts(&[1]), added: vec![] }));
+    assert_eq!(harness.next(), Some(Action::Assign(parts(&[1]))));
     harness.step(Event::Assigned);
     harness.become_member(3, Assignor::CooperativeSticky, &[1, 2]);
-    assert_eq!(harness.next(), Some(Action::Assign { all: parts(&[1, 2]), added: parts(&[2]) }));
+    assert_eq!(harness.next(), Some(Action::Assign(parts(&[1, 2]))));
     harness.step(Event::Assigned);
     assert_eq!(harness.next(), None);
 }

@@ -36,6 +36,7 @@ cases! {
     Admin::list_groups => list_groups,
     Admin::describe_groups => describe_groups,
     Admin::list_group_offsets => list_group_offsets,
+    Admin::reset_group => reset_group,
     Admin::alter_group_offsets => alter_group_offsets,
     Admin::delete_group_offsets => delete_group_offsets,
     Admin::delete_groups => delete_groups,
@@ -403,6 +404,14 @@ async fn alter_group_offsets(bootstrap: String) {
         check_query(&bootstrap, async |admin| admin.alter_group_offsets(&group, &offsets).await.unwrap().remove(0));
     altered.await.unwrap();
     assert_eq!(admin(&bootstrap).await.list_group_offsets(&group).await.unwrap()[&partition].offset, 7);
+}
+
+async fn reset_group(bootstrap: String) {
+    let partition = first(&filled_topic(&bootstrap).await);
+    let [group, _] = groups(&admin(&bootstrap).await, &partition).await;
+    check_query(&bootstrap, async |admin| admin.reset_group(&group, leat_client::Start::Earliest).await.unwrap()[0].to)
+        .await;
+    assert_eq!(admin(&bootstrap).await.list_group_offsets(&group).await.unwrap()[&partition].offset, 0);
 }
 
 async fn delete_group_offsets(bootstrap: String) {

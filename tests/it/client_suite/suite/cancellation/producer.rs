@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use leat_client::{Producer, ProducerConfig, ProducerRecord, Start};
+use leat_client::{NewTopic, Producer, ProducerConfig, ProducerRecord, Start};
 
-use super::super::{NEVER, consumer, read, topic, unique};
+use super::super::{NEVER, consumer, create, read, topic, unique};
 use super::{at_every_point, cases, drop_at};
 
 cases! {
@@ -12,6 +12,8 @@ cases! {
     Producer::partitions => partitions,
     Producer::send => send,
     Producer::flush => flush,
+    Producer::try_flush => try_flush,
+    Producer::try_close => try_close,
     Delivery::poll => delivery,
     Producer::close => close,
 }
@@ -113,4 +115,28 @@ async fn close(bootstrap: String) {
         closed
     })
     .await;
+}
+
+async fn try_flush(bootstrap: String) {
+    returns_the_failure(&bootstrap, false).await;
+}
+
+async fn try_close(bootstrap: String) {
+    returns_the_failure(&bootstrap, true).await;
+}
+
+/// A compacted topic rejects a record without a key.
+async fn returns_the_failure(bootstrap: &str, closes: bool) {
+    let topic = unique("dropped-failure");
+    create(bootstrap, NewTopic::new(topic.as_str()).partitions(1).config("cleanup.policy", "compact")).await;
+    at_every_point(async |point| {
+        let producer = builder(bootstrap).build().await.unwrap();
+        drop(producer.send(ProducerRecord::to(topic.as_str())).await.unwrap());
+        let call = async || if closes { producer.try_close().await } else { producer.try_flush().await };
+        let first = drop_at(point, call()).await;
+        assert_eq!(call().await.is_err(), first.is_none());
+        first
+    })
+    .await
+    .unwrap_err();
 }
