@@ -3,7 +3,7 @@
 use crate::command::builder;
 use crate::report::{Measurement, Report, Totals};
 use crate::{Common, Error};
-use leat_client::{Consumer, Start, TopicPartition};
+use leat_client::{Admin, AdminConfig, Consumer, Start, TopicPartition};
 use std::time::Duration;
 
 /// The benchmark fails if no record arrives for this long.
@@ -24,12 +24,21 @@ pub struct Options {
 /// Runs the consume benchmark.
 pub async fn run(options: &Options) -> Result<Report, Error> {
     let common = &options.common;
+    let mut admin = builder!(Admin, common);
+    for property in common.properties.iter().filter(|property| AdminConfig::keys().any(|key| key == property.key)) {
+        admin = admin.set(&property.key, &property.value)?;
+    }
+    // A consumer would create a missing topic.
+    admin.build().await?.describe_topics(&[&common.topic]).await?.pop().transpose()?;
     let consumer = consumer(common).await?;
     let partitions = assign(&consumer, &common.topic, Start::Earliest).await?;
     let target = match options.records {
         Some(records) => records,
         None => count_records(&consumer, &partitions).await?,
     };
+    if target == 0 {
+        return Err(Error::Broker(format!("no records to read: run `leat bench produce {}` first", common.topic)));
+    }
 
     let measurement = Measurement::start(common.broker_pid)?;
     let mut totals = Totals::default();
