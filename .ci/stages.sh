@@ -12,7 +12,7 @@ DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 smoke:10 te
 FULL_STAGES=(
   long-tests:60 long-simulation:60 long-sql:60 scalar-json:40 graphs:30 patterns:30 patterns-flink:30 postgresql:30 tests-on-kafka:50 rustdoc:30 client-features:20
   codecs:20 external-crate:20 semver:60 "$RELEASE_STAGE" release-tests:90 release-sql-tests:90 release-fault-tests:90 python-rig:30
-  all-clients:70 segments:30 registry-clients:50 killed-brokers:50 differential:60 python-page:50
+  all-clients:70 segments:30 registry-clients:50 killed-brokers:50 rolling-restarts:70 differential:60 python-page:50
   openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 patterns-faults:50 long-isolation:90 sql-peers:50
   evolution:30 round-trip:30 debezium:50 connectors:60 postgres-clients:30 upgrade:90 endurance:90 package:90
 )
@@ -242,6 +242,12 @@ stage_registry_clients() {
 
 # The clients that retry without help from the application.
 stage_killed_brokers() { compat_tool --cluster --kill-every 5 java leat; }
+
+stage_rolling_restarts() {
+  cargo_test --no-run --quiet
+  release_tool rolling-restarts
+  release_tool rolling-restarts --kafka
+}
 
 stage_differential() {
   cargo build --locked -p leat -p leat-differential

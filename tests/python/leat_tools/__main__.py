@@ -14,6 +14,7 @@ SUBCOMMANDS = {
     "registry": ("compat.registry", "run third-party schema registry clients against an open and a secured broker"),
     "postgres-clients": ("postgres_clients.launcher", "run the same tests of PostgreSQL's clients on Leat and PostgreSQL"),
     "soak": ("compat.soak", "soak-test consumer groups while members and the broker are killed"),
+    "rolling-restarts": ("rolling_restarts", "restart instances of the client's example service while brokers are killed"),
     "apache-kafka": ("apache_kafka", "start or stop a single-node Apache Kafka"),
     "dump-segments": ("compat.dump_segments", "verify segments with Kafka's DumpLogSegments"),
     "acls": ("compat.acls", "compare ACL decisions with Apache Kafka's"),
