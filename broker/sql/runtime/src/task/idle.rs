@@ -10,6 +10,15 @@ use leat_rows::MIN_TIMESTAMP;
 use super::ticks::IDLE_CHECK_INTERVAL;
 use super::{ActiveTask, Task, TaskExit};
 
+/// How many watermarks a second the ticks, and the advances, of idle partitions may send in all.
+const IDLE_WATERMARKS_PER_SECOND: u64 = 2000;
+
+/// The time between two watermarks of an idle partition. Each goes to all `destinations`, and about
+/// as many partitions send them, so without this limit they would overload the next stage.
+fn watermark_interval(destinations: usize, idle_timeout: Duration) -> Duration {
+    Duration::from_millis((destinations as u64).pow(2) * 1000 / IDLE_WATERMARKS_PER_SECOND).min(idle_timeout)
+}
+
 /// A watermark to which an idle partition may advance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum IdleTarget {
@@ -65,6 +74,13 @@ impl ActiveTask<'_> {
         Some(self.task.idle_timeout()?.saturating_sub(self.last_data_at.elapsed()).max(IDLE_CHECK_INTERVAL))
     }
 
+    /// How long this partition has to wait with a tick because it is idle.
+    pub(super) fn idle_tick_delay(&self) -> Duration {
+        let idle_timeout = self.task.idle_timeout().filter(|timeout| self.last_data_at.elapsed() >= *timeout);
+        let interval = idle_timeout.map(|timeout| watermark_interval(self.channels.len(), timeout));
+        interval.unwrap_or_default().saturating_sub(self.task.last_entry_at.get().elapsed())
+    }
+
     pub(super) async fn advance_if_idle(&mut self) -> Result<(), TaskExit> {
         let task = self.task;
         let idle_timeout = task.idle_timeout().filter(|timeout| self.last_data_at.elapsed() >= *timeout);
@@ -77,10 +93,13 @@ impl ActiveTask<'_> {
             // still be in flight.
             return Ok(());
         }
+        let interval = watermark_interval(self.channels.len(), idle_timeout);
         match target {
+            Some(IdleTarget::AllIdle(_)) if self.idle_advanced_at.is_some_and(|at| at.elapsed() < interval) => Ok(()),
             Some(IdleTarget::Active(watermark) | IdleTarget::AllIdle(watermark))
                 if watermark > self.operator.watermark() =>
             {
+                self.idle_advanced_at = Some(Instant::now());
                 task.commit(&Control::Advance(Advance { pipeline: task.role.pipeline.number, watermark })).await
             }
             _ => Ok(()),
@@ -91,6 +110,12 @@ impl ActiveTask<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_many_partitions_slow_their_idle_watermarks_down() {
+        let intervals = [8, 100, 10_000].map(|count| watermark_interval(count, Duration::from_secs(30)).as_millis());
+        assert_eq!(intervals, [32, 5000, 30_000]);
+    }
 
     /// Only `Active` keeps an idle partition from waiting for another idle timeout.
     #[test]

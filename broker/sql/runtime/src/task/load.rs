@@ -167,6 +167,7 @@ impl Task {
             losses: tokio::sync::watch::Sender::default(),
             last_data_at: Instant::now(),
             others_idle_at: None,
+            idle_advanced_at: None,
             unflushed_since: None,
             deliveries: Deliveries::default(),
             exports: Exports::default(),

@@ -99,6 +99,8 @@ struct ActiveTask<'a> {
     last_data_at: Instant,
     /// When all the other source partitions were last seen idle.
     others_idle_at: Option<Instant>,
+    /// When this partition last advanced to the watermark of the others.
+    idle_advanced_at: Option<Instant>,
     /// When the oldest change that the operator has not yet emitted arrived.
     unflushed_since: Option<Instant>,
     deliveries: Deliveries,

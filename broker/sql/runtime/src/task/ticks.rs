@@ -59,6 +59,11 @@ impl ActiveTask<'_> {
         Ok(())
     }
 
+    fn tick_delay(&self) -> Option<Duration> {
+        let ms = self.operator.ms_until_tick(&self.clocks())?;
+        Some(Duration::from_millis(ms.max(0).unsigned_abs()).max(self.idle_tick_delay()))
+    }
+
     /// Waits for more entries, and commits any tick or advance that becomes due in the meantime.
     pub(super) async fn wait_for_entries(&mut self, changed: &Arc<Notify>) -> Result<(), TaskExit> {
         if self.is_behind_open_transaction() {
@@ -66,12 +71,10 @@ impl ActiveTask<'_> {
             let _ = tokio::time::timeout(IDLE_CHECK_INTERVAL, changed.notified()).await;
             return Ok(());
         }
-        let tick_delay = self.operator.ms_until_tick(&self.clocks());
-        let tick_delay = tick_delay.map(|ms| Duration::from_millis(ms.max(0).unsigned_abs()));
         let mut routes = self.task.routes.clone();
         routes.mark_unchanged();
         let delays = [
-            tick_delay,
+            self.tick_delay(),
             self.idle_advance_delay(),
             self.next_forward_delay(),
             self.writers_check_delay(),
@@ -88,7 +91,7 @@ impl ActiveTask<'_> {
             () = self.wait_for_delivery() => return Ok(()),
             () = tokio::time::sleep(wait) => {}
         }
-        if self.operator.ms_until_tick(&self.clocks()).is_some_and(|ms| ms <= 0) {
+        if self.tick_delay() == Some(Duration::ZERO) {
             return self.tick().await;
         }
         self.forward_watermarks().await;
