@@ -141,7 +141,8 @@
 //! `partition.assignment.strategy` lists the assignors ([`Assignor`]); [`ConsumerConfig::assignor`]
 //! sets a custom one. If `cooperative-sticky` is the only assignor, members keep consuming while
 //! the group rebalances. Setting `group.instance.id` makes the consumer a static member, which can
-//! restart without a rebalance.
+//! restart without a rebalance. In a classic group, that holds even if its topics have changed: then
+//! [remove the member](Admin::remove_group_members) before you restart it.
 //!
 //! With `group.protocol=consumer` ([`GroupProtocol::Consumer`], KIP-848), the broker computes the
 //! assignment, and a rebalance pauses only the partitions that move. `group.remote.assignor` then

@@ -218,6 +218,7 @@ impl Admin {
 }
 
 fn running_error(group: &str) -> Error {
-    let message = "the group has members: stop them before resetting it";
+    let message = "the group has members: stop them before resetting it. A static or killed member remains until \
+        its session expires, or until Admin::remove_group_members";
     Error::broker(ErrorCode::NON_EMPTY_GROUP, Some(message), format!("reset of group {group}"))
 }

@@ -85,6 +85,7 @@ async fn load_committed_offsets(inner: &Arc<Inner>) -> bool {
     let partitions: Vec<_> = pending.iter().map(|(partition, _)| partition.clone()).collect();
     let results = fetch_committed(inner, group, &partitions).await;
     let (mut all_loaded, mut changed) = (true, false);
+    let (start, mut resets) = (reset_start(inner.config.auto_offset_reset), BTreeMap::new());
     let mut state = inner.state.lock();
     for (partition, generation) in pending {
         let result = match &results {
@@ -94,10 +95,9 @@ async fn load_committed_offsets(inner: &Arc<Inner>) -> bool {
         match result {
             Ok(offset) => {
                 let offset = offset.map(|committed| (committed.offset, committed.leader_epoch));
-                let start = reset_start(inner.config.auto_offset_reset);
                 state.apply_committed(&partition, generation, offset, start);
                 if let Some(start) = state.partitions.get(&partition).and_then(|state| state.start) {
-                    tracing::info!(%partition, ?start, "no committed offset; the position is reset");
+                    *resets.entry((partition.topic, format!("{start:?}"))).or_insert(0) += 1;
                 }
                 changed = true;
             }
@@ -109,6 +109,9 @@ async fn load_committed_offsets(inner: &Arc<Inner>) -> bool {
         }
     }
     drop(state);
+    for ((topic, start), partitions) in resets {
+        tracing::info!(%topic, partitions, %start, "no committed offsets; the positions are reset");
+    }
     if changed {
         inner.notify_changed();
         // A partition without a start position is an error that `poll` returns.
@@ -139,7 +142,7 @@ async fn resolve_starts(inner: &Arc<Inner>) -> bool {
     let mut by_leader: BTreeMap<i32, Vec<PendingStart>> = BTreeMap::new();
     let mut all_resolved = true;
     for (partition, partition_state) in &inner.state.lock().partitions {
-        let Some(start) = partition_state.start else { continue };
+        let Some(start) = partition_state.start.filter(|_| partition_state.fatal_error.is_none()) else { continue };
         match inner.cluster.leader(partition) {
             Some((leader, _)) => {
                 by_leader.entry(leader).or_default().push((partition.clone(), partition_state.generation, start))

@@ -178,7 +178,8 @@ impl Consumer {
     ///
     /// # Errors
     /// A partition cannot be read: it has no offset to start from, its data is corrupt, or access
-    /// is denied. Poll again to read the other partitions. Transient errors are retried internally
+    /// is denied. Poll again to read the other partitions; a denied one is retried every two seconds.
+    /// Transient errors are retried internally
     /// and logged, but never returned. After a [fatal](Error::is_fatal) error, close the consumer.
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>, Error> {
         self.inner.poll(self.inner.config.max_poll_records, timeout).await

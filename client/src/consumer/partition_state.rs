@@ -52,7 +52,7 @@ pub(super) struct PartitionState {
     pub(super) retry_at: Option<Instant>,
     /// The offset at which fetches last failed with a storage error, and when to warn of that.
     pub(super) storage_failure: Option<(i64, Instant)>,
-    /// The error that stops reading until a seek.
+    /// The error that stops reading until a seek, or until a denied access is retried.
     pub(super) fatal_error: Option<Error>,
     pub(super) end_offsets: Option<EndOffsets>,
     /// A replica other than the leader to fetch from, and until when (KIP-392).

@@ -10,7 +10,7 @@ use super::state::State;
 use super::{Inner, Start};
 use crate::leaders::no_leader_error;
 use crate::log_limit::warn_limited;
-use crate::{Error, OffsetReset, TopicPartition};
+use crate::{Error, ErrorKind, OffsetReset, TopicPartition};
 
 /// A topic that is unavailable at two checks gets a warning. A new topic often is at one.
 const AVAILABILITY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -25,14 +25,27 @@ pub(super) async fn follow(inner: &Inner) {
         tokio::select! {
             biased;
             _ = checks.tick() => {
+                retry_denied(inner);
                 let before = std::mem::replace(&mut unavailable, availability_errors(inner));
                 for error in unavailable.iter().filter(|error| before.contains(error)) {
+                    inner.cluster.request_refresh();
                     warn_limited!(inner.cluster.log_limit(), error, %error, "waiting for a topic or partition that cannot be read");
                 }
             }
             _ = state_changes.changed() => {}
             _ = refreshes.changed() => {}
         }
+    }
+}
+
+/// Reads partitions again to which access was denied, because the permission may have been granted.
+fn retry_denied(inner: &Inner) {
+    let mut state = inner.state.lock();
+    let errors = state.partitions.values_mut().map(|state| &mut state.fatal_error);
+    let count = errors.filter_map(|error| error.take_if(|error| error.kind() == ErrorKind::Denied)).count();
+    drop(state);
+    if count > 0 {
+        inner.notify_changed();
     }
 }
 

@@ -24,6 +24,11 @@ const WINDOW: Duration = Duration::from_secs(1);
 /// With a longer `linger.ms`, an application may rely on full batches being sent early.
 const LINGER_MAX: Duration = Duration::from_millis(100);
 
+/// Records without keys must still be spread evenly. So their batches do not grow in a short burst, and
+/// then have at most a third of what each partition has received since.
+const SHORT_BURST_BYTES: usize = 2 << 20;
+const STICKY_BATCHES_PER_PARTITION: usize = 3;
+
 /// The batch size of one topic.
 #[derive(Debug, Default)]
 pub(super) struct BatchGrowth {
@@ -35,6 +40,7 @@ struct State {
     window_start: Option<Instant>,
     window_bytes: usize,
     is_busy: bool,
+    busy_bytes: usize,
     is_limit_requested: bool,
     /// The largest batch that the topic accepts; 0 if that is unknown.
     limit: usize,
@@ -44,8 +50,15 @@ struct State {
 
 impl BatchGrowth {
     /// Called when a partition starts a batch, with the size of its previous one. Returns the
-    /// uncompressed size that the batch may reach, or 0 if `batch.size` applies.
-    pub(super) fn on_batch(self: &Arc<Self>, topic: &Str, bytes: usize, sender: &Sender) -> usize {
+    /// uncompressed size that the batch may reach, or 0 if `batch.size` applies. If the producer
+    /// chooses the partition, `sticky_partitions` is their number.
+    pub(super) fn on_batch(
+        self: &Arc<Self>,
+        topic: &Str,
+        bytes: usize,
+        sticky_partitions: Option<usize>,
+        sender: &Sender,
+    ) -> usize {
         let config = &sender.config;
         // Without responses, nobody would notice that a limit was lowered.
         if config.has_batch_size || config.acks == Acks::None || config.linger > LINGER_MAX {
@@ -71,7 +84,10 @@ impl BatchGrowth {
                 growth.state.lock().limit = limit.ok().flatten().unwrap_or(assumed);
             });
         }
-        if state.is_busy { grown_size(state.limit, config) } else { 0 }
+        state.busy_bytes = if state.is_busy { state.busy_bytes.saturating_add(bytes) } else { 0 };
+        let since_burst = state.busy_bytes.saturating_sub(SHORT_BURST_BYTES);
+        let share = sticky_partitions.map_or(usize::MAX, |count| since_burst / (count * STICKY_BATCHES_PER_PARTITION));
+        if state.is_busy { grown_size(state.limit, config).min(share) } else { 0 }
     }
 
     /// The size above which a grown batch is split before it is sent.

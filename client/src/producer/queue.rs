@@ -189,7 +189,7 @@ impl Queue {
         let completion = Completion::new(self.topic.clone(), self.partition, self.failures.clone());
         self.last_batch_started_at = Instant::now();
         self.waiting.push_back(Batch {
-            is_grown: self.grown_size > 0,
+            is_grown: self.grown_size > batch_config.batch_size,
             ..Batch::new(builder, completion, self.last_batch_started_at)
         });
         let appended_record = self.push(record, size, timestamp);

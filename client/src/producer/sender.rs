@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use leat_protocol::ErrorCode;
 use leat_protocol::messages::InitProducerIdRequest;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -19,14 +20,18 @@ use super::counters::Counters;
 use super::failures::Failures;
 use super::identity::{ProducerIdAndEpoch, ProducerIdState};
 use super::memory::BufferMemory;
-use super::queue::{BatchConfig, BatchesToCompress, NextBatch};
+use super::queue::{BatchConfig, BatchesToCompress, NextBatch, Queue};
 use super::request::{Request, SentBatch};
 use super::topics::{Partition, Topics};
 use super::transaction::TransactionManager;
 use crate::cluster::{Cluster, ConnectionKind, Metadata};
 use crate::leaders::no_leader_error;
+use crate::log_limit::warn_limited;
 use crate::net::Connection;
 use crate::{Error, ProducerConfig, TopicPartition};
+
+/// An election takes less than this.
+const LEADERLESS_WARNING_DELAY: Duration = Duration::from_secs(5);
 
 /// The state shared by all clones of a producer.
 #[derive(Debug)]
@@ -278,10 +283,7 @@ impl Sender {
             .and_then(|topic| topic.partitions.get(partition.id.partition as usize))
             .map_or(-1, |state| state.leader);
         let Some(topic) = topic.filter(|_| leader >= 0) else {
-            drop(queue);
-            // The topic may be untracked or deleted, but a record needs it again.
-            self.cluster.track([&partition.id.topic]);
-            self.cluster.request_refresh();
+            self.wait_for_leader(partition, queue, round.now);
             return true;
         };
         if self.transactions.as_ref().is_some_and(|transactions| !transactions.ensure_added(&partition.id, self)) {
@@ -326,6 +328,31 @@ impl Sender {
             NextBatch::Blocked | NextBatch::Empty => {}
         }
         true
+    }
+
+    /// Handles the waiting batches of a partition that has no leader in the metadata.
+    fn wait_for_leader(&self, partition: &Partition, mut queue: MutexGuard<'_, Queue>, now: Instant) {
+        if self.topics.is_removed(&partition.id) {
+            let mut error = Error::broker(
+                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                Some("the topic was recreated with fewer partitions"),
+                format!("produce to {}", partition.id),
+            );
+            if let Some(transactions) = &self.transactions {
+                error = transactions.set_abort_only(error);
+            }
+            queue.fail_all(&error).iter().for_each(|failed| self.release_batch(failed, false));
+            return;
+        }
+        let deadline = queue.next_expiry(&self.batch_config);
+        drop(queue);
+        if deadline.is_some_and(|at| at + LEADERLESS_WARNING_DELAY <= now + self.config.delivery_timeout) {
+            let error = no_leader_error(&self.cluster, &partition.id);
+            warn_limited!(self.cluster.log_limit(), partition.id.topic, %error, "records wait for a leader");
+        }
+        // The topic may be untracked or deleted, but a record needs it again.
+        self.cluster.track([&partition.id.topic]);
+        self.cluster.request_refresh();
     }
 
     /// Why a partition's leader cannot be reached, if that is known.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use leat_protocol::Str;
+use leat_protocol::{Str, Uuid};
 use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt as _;
 use tokio::time::Instant;
@@ -33,7 +33,8 @@ struct TopicQueues {
     partitions: boxcar::Vec<Arc<Partition>>,
     /// The number of usable partitions. It lags behind `partitions` while queues are being added.
     count: AtomicUsize,
-    grow_lock: Mutex<()>,
+    /// The topic that `count` belongs to. Locked while that changes.
+    topic_id: Mutex<Uuid>,
     sticky: StickyPartition,
     growth: Arc<BatchGrowth>,
 }
@@ -50,20 +51,32 @@ impl Topics {
         Self { queues: NameMap::default(), failures }
     }
 
-    /// Creates queues for new partitions.
+    /// Creates queues for new partitions, and stops using those that a recreated topic lacks.
     pub(super) fn update(&self, topic: &Topic) {
         let queues = self.queues.get_or_insert_with(&topic.name, TopicQueues::default);
         let count = topic.partitions.len();
-        if queues.count.load(Ordering::Acquire) >= count {
+        let mut topic_id = queues.topic_id.lock();
+        // Within one topic, a lower count comes from a lagging broker.
+        if count == 0
+            || (std::mem::replace(&mut *topic_id, topic.id) == topic.id
+                && queues.count.load(Ordering::Acquire) >= count)
+        {
             return;
         }
-        let _grow_lock = queues.grow_lock.lock();
         for index in queues.partitions.count()..count {
             let id = TopicPartition { topic: topic.name.clone(), partition: index as i32 };
             let queue = Mutex::new(Queue::new(topic.name.clone(), index as i32, self.failures.clone()));
             queues.partitions.push(Arc::new(Partition { id, queue, growth: queues.growth.clone() }));
         }
-        queues.count.fetch_max(count, Ordering::Release);
+        if queues.count.swap(count, Ordering::AcqRel) > count {
+            queues.sticky.switch_to(0);
+        }
+    }
+
+    /// Whether the partition's topic was recreated without it.
+    pub(super) fn is_removed(&self, partition: &TopicPartition) -> bool {
+        let queues = self.queues.get(&partition.topic);
+        queues.is_some_and(|queues| partition.partition as usize >= queues.count.load(Ordering::Acquire))
     }
 
     /// The fast path: appends a record of at most `size` bytes to its partition's open batch.
@@ -189,7 +202,9 @@ impl LockedPartition<'_> {
             return None;
         }
         self.queue.close(batch_config, to_compress);
-        self.queue.grown_size = self.queues.growth.on_batch(&record.topic, self.queue.last_closed_size, sender);
+        let sticky_partitions = self.is_sticky.then(|| self.queues.partitions.count());
+        self.queue.grown_size =
+            self.queues.growth.on_batch(&record.topic, self.queue.last_closed_size, sticky_partitions, sender);
         let appended_record = self.queue.start_batch(record, size, timestamp, batch_config, to_compress);
         if self.is_sticky {
             self.queues.sticky.record_bytes(size, batch_config.batch_size);

@@ -159,8 +159,8 @@ impl<K> Aggregation<K> {
     }
 
     /// Takes the event time from a field such as `2026-03-01T09:30:00.123456+01:00`, as `chrono` and
-    /// `jiff` write it. It can have up to nine fractional digits, and is truncated to milliseconds.
-    /// Times without an offset are UTC. A record with a leap second is rejected.
+    /// `jiff::Timestamp` write it. Up to nine fractional digits are truncated to milliseconds.
+    /// Times without an offset are UTC. Leap seconds, zone names and times before 1970 are rejected.
     ///
     /// ```
     /// # use leat_client::windows::{Aggregation, field};

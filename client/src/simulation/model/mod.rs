@@ -47,6 +47,7 @@ pub(super) struct Model {
     /// The broker that coordinates the group and the transactional id.
     pub(super) coordinator: usize,
     pub(super) is_transaction_v2: bool,
+    pub(super) denies_reads: bool,
     /// The committed transactions that wrote anything.
     pub(super) commits: Vec<Writes>,
     pub(super) coverage: BTreeSet<&'static str>,

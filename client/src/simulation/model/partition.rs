@@ -142,7 +142,9 @@ impl Model {
                 *wait = Duration::ZERO;
             }
             PartitionData {
-                error_code: if fetch.fetch_offset > partition.end_offset() {
+                error_code: if self.denies_reads {
+                    ErrorCode::TOPIC_AUTHORIZATION_FAILED
+                } else if fetch.fetch_offset > partition.end_offset() {
                     ErrorCode::OFFSET_OUT_OF_RANGE
                 } else {
                     ErrorCode::NONE

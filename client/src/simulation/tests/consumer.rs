@@ -70,3 +70,16 @@ async fn a_commit_that_times_out_reports_the_last_error() {
     let error = timeout(ms(1500), commit).await.unwrap().unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_resumes_once_it_is_authorized() {
+    let simulation = Simulation::start(0);
+    write_record(&simulation).await;
+    simulation.state().model.denies_reads = true;
+    let consumer = simulation.consumer().build().await.unwrap();
+    consumer.subscribe(&[TOPIC]).await.unwrap();
+    assert_eq!(consumer.recv().await.unwrap_err().code(), Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+    simulation.state().model.denies_reads = false;
+    sleep(ms(3000)).await;
+    assert_eq!(consumer.recv().await.unwrap().offset, 0);
+}

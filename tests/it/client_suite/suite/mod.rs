@@ -149,6 +149,7 @@ macro_rules! for_each_test {
             a_group_is_reset_unless_it_is_running,
             a_recreated_topic_is_read_from_its_start_and_gets_no_old_offset,
             a_recreated_topic_is_an_error_without_auto_offset_reset,
+            a_producer_follows_a_topic_that_is_recreated_with_fewer_partitions,
             members_share_partitions_with_every_assignor,
             eager_members_give_up_everything_and_cooperative_ones_only_what_moves,
             the_coordinator_moves_partitions_and_disturbs_nobody_else,

@@ -1,10 +1,12 @@
 //! Positions that move: by a reset of the group, or because their topic is replaced.
 
-use leat_client::{Error, ErrorCode, GroupProtocol, GroupReset, NewTopic, OffsetReset, Start, TopicPartition};
+use leat_client::{
+    Error, ErrorCode, GroupProtocol, GroupReset, NewTopic, OffsetReset, ProducerRecord, Start, TopicPartition,
+};
 use leat_tests::wait::{TIMEOUT, wait_until_async};
 
 use super::groups::member;
-use super::{admin, create, fill, first, numbers, read, topic, unique};
+use super::{admin, create, fill, first, numbers, producer, read, topic, unique};
 
 pub(crate) async fn a_group_is_reset_unless_it_is_running(bootstrap: &str) {
     let (topic, group, admin) = (topic(bootstrap, "reset", 2).await, unique("reset"), admin(bootstrap).await);
@@ -80,4 +82,21 @@ pub(crate) async fn a_recreated_topic_is_an_error_without_auto_offset_reset(boot
     assert!(matches!(consumer.poll(TIMEOUT).await, Err(Error::NoOffset { offset: Some(100), .. })));
     consumer.seek_all(Start::Earliest).await.unwrap();
     read(&consumer, 150).await;
+}
+
+pub(crate) async fn a_producer_follows_a_topic_that_is_recreated_with_fewer_partitions(bootstrap: &str) {
+    let (topic, producer) = (topic(bootstrap, "shrunk", 4).await, producer(bootstrap).await);
+    let send_keys = async || {
+        for key in 0..20 {
+            drop(producer.send(ProducerRecord::to(topic.as_str()).key(key.to_string())).await.unwrap());
+        }
+        producer.try_flush().await
+    };
+    send_keys().await.unwrap();
+    recreate(bootstrap, &topic).await;
+    // Unless the producer has refreshed its metadata meanwhile, some of these are for removed partitions.
+    if let Err(error) = send_keys().await {
+        assert!(error.to_string().contains("fewer partitions"), "{error}");
+    }
+    send_keys().await.unwrap();
 }

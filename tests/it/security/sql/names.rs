@@ -311,8 +311,10 @@ async fn a_user_who_reads_and_writes_a_topic_declares_it_for_everyone() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_readers_spelling_does_not_block_a_replacement() {
     let fixture = fixture().await;
-    fixture.run("admin", &declare("`p`", "amount BIGINT", "payroll")).await;
+    fixture.allow(&[acl_for_ann(Create, "P")]).await;
     fixture.run("ann", &declare("`P`", "amount BIGINT", "purchases")).await;
+    fixture.run("admin", &declare("`p`", "amount BIGINT", "payroll")).await;
+    fixture.revoke(&acl_for_ann(Create, "P")).await;
     let wider = declare("`p`", "amount BIGINT, shop STRING", "payroll");
     fixture.run("admin", &wider.replace("CREATE", "CREATE OR REPLACE")).await;
     assert_eq!(fixture.value("admin", r#"SELECT MAX(shop) FROM "p""#).await, "a");
