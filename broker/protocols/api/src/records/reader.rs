@@ -218,6 +218,8 @@ impl Reader {
 
     /// Continues behind offsets that were deleted. Any other error ends the response.
     async fn recover(&mut self, error: ClientError) -> Result<(), Error> {
+        // A recreated topic is reported as a missing offset too, and may not have the partition.
+        self.current_topic()?;
         let ClientError::NoOffset { partition, offset: Some(offset) } = error else { return Err(error.into()) };
         let earliest = self.consumer.beginning_offsets(std::slice::from_ref(&partition)).await?;
         self.current_topic()?;
@@ -331,7 +333,7 @@ impl Reader {
         Ok(())
     }
 
-    /// The consumer would continue in a recreated topic of the same name, so this check precedes
+    /// The consumer notices a recreated topic only with new metadata, so this check precedes
     /// every cursor and every chunk.
     fn current_topic(&self) -> Result<Arc<Topic>, Error> {
         let Topic { name, id, .. } = &*self.subscription.topic;
