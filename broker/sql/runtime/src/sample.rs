@@ -134,6 +134,13 @@ impl Sampler {
             }
         }
         self.read_bytes += read_bytes as u64;
+        if let [earlier @ .., last] = &self.probe_offsets[..]
+            && !earlier.is_empty()
+            && header.base_offset < *last
+        {
+            // Large batches must not use up the budget for the newest records.
+            self.read_bytes = self.read_bytes.min(earlier.len() as u64 * self.probe_bytes * READ_AMPLIFICATION_MAX);
+        }
         self.advance(header.next_offset(), self.read_bytes / READ_AMPLIFICATION_MAX);
         Ok(())
     }
