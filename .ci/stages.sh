@@ -7,9 +7,10 @@ source .ci/tools.sh
 # NAME:MINUTES, in order. The time limits allow for a build from cold on two cores.
 RELEASE_STAGE=release:90
 # shellcheck disable=SC2034 # read by .ci/run
-DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 smoke:10 tests:45 ignored-tests:30 few-graphs:10 few-patterns:10 nexmark:5 few-round-trips:10 clients:20 few-postgres-clients:10 few-connectors:10 isolation:20 browser:20)
+DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 smoke:10 tests:45 ignored-tests:30 few-graphs:10 few-patterns:10 nexmark:5 few-round-trips:10 clients:20 few-connectors:10)
 # shellcheck disable=SC2034
 FULL_STAGES=(
+  few-postgres-clients:10 isolation:20 browser:20
   long-tests:60 long-simulation:60 long-sql:60 scalar-json:40 graphs:30 patterns:30 patterns-flink:30 postgresql:30 tests-on-kafka:50 rustdoc:30 client-features:20
   codecs:20 external-crate:20 semver:60 "$RELEASE_STAGE" release-tests:90 release-sql-tests:90 release-fault-tests:90 python-rig:30
   all-clients:70 segments:30 registry-clients:50 killed-brokers:50 rolling-restarts:70 differential:60 python-page:50
@@ -101,17 +102,17 @@ stage_few_round_trips() { debug_tool round-trip --seed 1 --cases 3; }
 
 stage_clients() { debug_tool compat java confluent-kafka; }
 
-stage_few_postgres_clients() { debug_tool postgres-clients --servers secured --clients psql psycopg jdbc; }
-
 stage_few_connectors() { debug_tool connectors _smoke; }
 
 stage_nexmark() { debug_tool bench-nexmark check q6 q14 --events 5000; }
 
+# ---- With --full
+
+stage_few_postgres_clients() { debug_tool postgres-clients --servers secured --clients psql psycopg jdbc; }
+
 stage_isolation() { debug_tool isolation --runs 2 --events 4 --rows 100; }
 
 stage_browser() { debug_tool console shell topics; }
-
-# ---- With --full
 
 # The full counts of the tests that start no broker. Those of `it` run in the release stages.
 stage_long_tests() {
