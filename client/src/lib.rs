@@ -66,8 +66,9 @@
 //!
 //! Batches have up to 16 KiB. While a topic gets more than 256 KiB a second, they can grow to 1 MB,
 //! within its `max.message.bytes`, which saves most of the brokers' CPU time. The producer reads that
-//! limit with DescribeConfigs; without the permission, an idempotent one learns it from a rejection.
-//! Batches do not grow if you set `batch.size`, `acks=0`, or a `linger.ms` above 100.
+//! limit with DescribeConfigs; without the permission, it learns it from a rejection.
+//! Batches do not grow if you set `batch.size` or a `linger.ms` above 100, or if a rejected batch could be
+//! overtaken: without idempotence, which needs `acks=all`, unless only one request is in flight.
 //!
 //! [`Producer::try_send`] never waits. [`Producer::statistics`] returns delivery counters, which
 //! can also be formatted as Prometheus metrics.

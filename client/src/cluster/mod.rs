@@ -83,6 +83,8 @@ struct TrackedTopics {
 pub(crate) struct RefreshStatus {
     pub(crate) count: u64,
     pub(crate) error: Option<Error>,
+    /// When the last finished refresh started.
+    pub(crate) started_at: Option<Instant>,
 }
 
 impl Cluster {

@@ -52,6 +52,7 @@ async fn refresh_loop(cluster: Weak<Cluster>, refresh_requested: &Notify) {
         cluster.refreshes.send_modify(|status| {
             status.count += 1;
             status.error = error;
+            status.started_at = Some(started);
         });
         let max_age = cluster.config.metadata_max_age;
         // The first requested refreshes follow quickly, because most callers are waiting for a new

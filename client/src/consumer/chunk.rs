@@ -7,7 +7,6 @@ use leat_protocol::messages::AbortedTransaction;
 use leat_protocol::records::{self, BatchError, BatchHeader, RecordIter, Split};
 
 use super::ConsumerRecord;
-use crate::topic_name::intern;
 use crate::{ConsumerConfig, Error, IsolationLevel, TopicPartition};
 
 /// A batch that decompresses to more than this is rejected.
@@ -47,7 +46,7 @@ impl Chunk {
         aborted: Vec<AbortedTransaction>,
     ) -> Self {
         Self {
-            partition: TopicPartition { topic: intern(&partition.topic), ..partition },
+            partition,
             generation,
             position,
             leader_epoch: None,

@@ -27,6 +27,7 @@ mod poll;
 mod positions;
 mod processed;
 mod record;
+mod record_names;
 mod rewind;
 mod session;
 mod split;
@@ -92,8 +93,9 @@ use state::State;
 /// - **A position belongs to a topic id.** If the topic of an assigned partition is deleted and
 ///   created again, the consumer logs that and reads the new one from its start. With
 ///   `auto.offset.reset=none`, polls fail until a seek. A broker without topic ids in OffsetCommit
-///   (version 10) can still store an old position before the consumer has noticed. Records have no
-///   topic id, so finish those of a deleted topic before you store offsets of the new one.
+///   (version 10) can still store an old position before the consumer has noticed. Storing or
+///   committing a record of the deleted topic has no effect. A bare offset, in a seek or a commit, has no
+///   topic id, and applies to the topic that exists at that time.
 #[derive(Debug)]
 pub struct Consumer {
     inner: Arc<Inner>,

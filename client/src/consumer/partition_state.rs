@@ -25,6 +25,10 @@ pub(super) struct PartitionState {
     pub(super) topic_id: Uuid,
     /// The last position in a deleted topic of the same name.
     pub(super) deleted_topic_position: Option<i64>,
+    /// The state under the previous topic id.
+    pub(super) previous_topic: Option<Box<PartitionState>>,
+    /// When the application set the position, until a response has shown which topic existed then.
+    pub(super) sought_at: Option<Instant>,
     /// The records of the poll with this number. They are processed once `State::poll_number` differs.
     pub(super) polled: Option<Unprocessed<u64>>,
     /// The record that the partition's stream has returned to this task.
@@ -102,6 +106,8 @@ impl PartitionState {
             assignment_id: generation,
             topic_id: Uuid::nil(),
             deleted_topic_position: None,
+            previous_topic: None,
+            sought_at: None,
             polled: None,
             streamed: None,
             start: None,
@@ -142,11 +148,12 @@ impl PartitionState {
     }
 
     /// Returns this partition's state after a seek to `offset`.
-    pub(super) fn repositioned(&self, generation: u64, offset: i64) -> Self {
+    pub(super) fn repositioned(&mut self, generation: u64, offset: i64) -> Self {
         Self {
             assignment_id: self.assignment_id,
             topic_id: self.topic_id,
             deleted_topic_position: self.deleted_topic_position,
+            previous_topic: self.previous_topic.take(),
             polled: self.polled.filter(|polled| polled.offset < offset),
             streamed: self.streamed.filter(|streamed| streamed.offset < offset),
             position: Some(offset),

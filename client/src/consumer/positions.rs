@@ -72,7 +72,12 @@ impl Consumer {
             if let Some(partition_state) = state.partitions.get_mut(partition) {
                 partition_state.rewind_offset = None;
                 partition_state.deleted_topic_position = None;
+                partition_state.sought_at = Some(Instant::now());
             }
+        }
+        // Usually, the next fetch shows whether the topic is still the same.
+        if !state.has_capacity(&self.inner.config) || state.partitions.values().any(|it| it.paused) {
+            self.inner.cluster.request_refresh();
         }
         drop(state);
         self.inner.notify_changed();
@@ -128,7 +133,12 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub fn pause(&self, partitions: &[TopicPartition]) {
-        self.inner.state.lock().pause(partitions, &self.inner.config);
+        let mut state = self.inner.state.lock();
+        state.pause(partitions, &self.inner.config);
+        if partitions.iter().any(|partition| state.partitions.get(partition).is_some_and(|it| it.sought_at.is_some())) {
+            self.inner.cluster.request_refresh();
+        }
+        drop(state);
         self.inner.notify_changed();
     }
 

@@ -12,7 +12,7 @@ use super::not_assigned;
 use super::partition_state::PartitionState;
 use super::state::State;
 use crate::committed::TopicIds;
-use crate::{CommittedOffset, ConsumerConfig, Error, TopicPartition};
+use crate::{CommittedOffset, ConsumerConfig, ConsumerRecord, Error, TopicPartition};
 
 /// A task, or `None` outside any task.
 pub(super) type TaskId = Option<task::Id>;
@@ -132,6 +132,13 @@ impl State {
             Some((partition.clone(), state.bind(offset?)))
         });
         offsets.collect()
+    }
+
+    /// Whether the record came from an earlier topic of the same name as an assigned one.
+    pub(super) fn is_of_deleted_topic(&self, record: &ConsumerRecord) -> bool {
+        let partition = TopicPartition { topic: record.topic.clone(), partition: record.partition };
+        let ids = self.partitions.get(&partition).zip(self.record_names.topic_id(record));
+        ids.is_some_and(|(state, topic_id)| !state.topic_id.is_nil() && !state.belongs_to(topic_id))
     }
 
     /// Binds offsets that the application commits, and omits those of deleted topics. A stream's

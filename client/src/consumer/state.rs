@@ -10,6 +10,7 @@ use super::Start;
 use super::chunk::Chunk;
 use super::partition_state::{EndOffsets, FetchedPartition, PartitionState};
 use super::processed::TaskId;
+use super::record_names::RecordNames;
 use crate::random::RandomState;
 use crate::{ConsumerConfig, Error, IsolationLevel, TopicPartition};
 
@@ -26,6 +27,7 @@ pub(super) struct State {
     pub(super) stream_tasks: BTreeMap<u64, TaskId>,
     /// The id that each topic had when the group first assigned it, since the last subscription.
     pub(super) first_topic_ids: HashMap<Str, Uuid>,
+    pub(super) record_names: RecordNames,
     chunks: VecDeque<Chunk>,
     /// The bytes in `chunks`, plus those of chunks that a poll has taken out to decode.
     buffered_bytes: usize,
@@ -169,14 +171,18 @@ impl State {
         self.drop_stale_chunks();
     }
 
-    /// Forgets a partition's offsets and buffered records, and returns its new state.
-    pub(super) fn clear_offsets(&mut self, partition: &TopicPartition) -> Option<&mut PartitionState> {
+    /// Moves a partition to another topic id, and returns its new state. That has no offsets, unless the
+    /// partition returns to its previous id: a lagging broker may have reported a deleted topic.
+    pub(super) fn change_topic(&mut self, partition: &TopicPartition, topic_id: Uuid) -> Option<&mut PartitionState> {
+        self.refetch(partition);
         self.last_generation += 1;
-        let state = self.partitions.get_mut(partition)?;
-        let PartitionState { assignment_id, paused, stream_id, .. } = *state;
-        *state = PartitionState { assignment_id, paused, stream_id, ..PartitionState::new(self.last_generation) };
-        self.drop_stale_chunks();
-        self.partitions.get_mut(partition)
+        let mut old = self.partitions.remove(partition)?;
+        let PartitionState { assignment_id, paused, stream_id, .. } = old;
+        let earlier = old.previous_topic.take().filter(|earlier| earlier.topic_id == topic_id);
+        let new = earlier.map_or_else(|| PartitionState::new(self.last_generation), |earlier| *earlier);
+        let previous_topic = Some(Box::new(old));
+        let new = PartitionState { assignment_id, paused, stream_id, topic_id, previous_topic, ..new };
+        Some(self.partitions.entry(partition.clone()).or_insert(new))
     }
 
     /// Like [`State::seek`], unless there has been a seek since `generation`.
@@ -309,13 +315,15 @@ impl State {
         let Some(partition_state) = self.partitions.get_mut(partition).filter(matches_fetch_position) else {
             return false;
         };
+        partition_state.sought_at = None;
         partition_state.end_offsets =
             Some(EndOffsets { high_watermark: fetched.high_watermark, last_stable_offset: fetched.last_stable_offset });
         if let Some((offset, epoch)) = fetched.next_offset_and_epoch {
             partition_state.fetch_offset = offset;
             partition_state.fetch_epoch = epoch;
         }
-        let Some(chunk) = fetched.chunk else { return false };
+        let Some(mut chunk) = fetched.chunk else { return false };
+        chunk.partition.topic = self.record_names.name(&partition.topic, partition_state.topic_id);
         self.buffered_bytes += chunk.bytes;
         self.paused_bytes += if partition_state.paused { chunk.bytes } else { 0 };
         self.chunks.push_back(chunk);

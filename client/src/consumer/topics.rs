@@ -60,6 +60,7 @@ fn availability_errors(inner: &Inner) -> Vec<Error> {
 }
 
 fn bind_topic_ids(inner: &Inner) {
+    let refreshed_at = inner.cluster.refreshes().borrow().started_at;
     let metadata = inner.cluster.metadata();
     let is_member = inner.group.as_ref().is_some_and(|group| group.is_subscribed());
     let mut state = inner.state.lock();
@@ -69,6 +70,9 @@ fn bind_topic_ids(inner: &Inner) {
     }));
     for (partition, topic_id) in &changes {
         bind(inner, &mut state, partition, *topic_id, is_member);
+    }
+    for partition_state in state.partitions.values_mut() {
+        partition_state.sought_at.take_if(|at| Some(*at) <= refreshed_at);
     }
     drop(state);
     if !changes.is_empty() {
@@ -89,8 +93,15 @@ fn bind(inner: &Inner, state: &mut State, partition: &TopicPartition, topic_id: 
         return;
     }
     let (position, was_fetched) = (old.position.or(old.deleted_topic_position), old.end_offsets.is_some());
-    let Some(new) = state.clear_offsets(partition) else { return };
-    (new.topic_id, new.deleted_topic_position) = (topic_id, Some(position.unwrap_or(0)));
+    let sought = old.sought_at.take().and(old.position).filter(|_| !inner.config.fails_on_recreated_topic);
+    let Some(new) = state.change_topic(partition, topic_id) else { return };
+    if let Some(offset) = sought {
+        return state.seek(partition, offset);
+    }
+    if new.position.is_some() {
+        return;
+    }
+    new.deleted_topic_position = Some(position.unwrap_or(0));
     let topic = &partition.topic;
     if inner.config.fails_on_recreated_topic {
         new.fatal_error =

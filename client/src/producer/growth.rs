@@ -60,8 +60,9 @@ impl BatchGrowth {
         sender: &Sender,
     ) -> usize {
         let config = &sender.config;
-        // Without responses, nobody would notice that a limit was lowered.
-        if config.has_batch_size || config.acks == Acks::None || config.linger > LINGER_MAX {
+        // The limit may be lowered. A rejected batch is then split, and no later one may overtake it.
+        let retries_in_order = config.is_idempotent() || (config.max_in_flight == 1 && config.acks != Acks::None);
+        if config.has_batch_size || !retries_in_order || config.linger > LINGER_MAX {
             return 0;
         }
         let (mut state, now) = (self.state.lock(), Instant::now());
@@ -76,12 +77,10 @@ impl BatchGrowth {
         // Early, so that the request does not wait behind many batches.
         if bytes > config.batch_size / 2 && !std::mem::replace(&mut state.is_limit_requested, true) {
             let (growth, admin, topic) = (self.clone(), Admin::of(sender.cluster.clone()), topic.clone());
-            // A batch that is too large is split, which preserves the order only with sequence numbers.
-            let assumed = if config.is_idempotent() { usize::MAX } else { 0 };
             sender.spawn(async move {
                 let limit = fetch_limit(&admin, &topic).await;
                 tracing::debug!(%topic, ?limit, "looked up max.message.bytes");
-                growth.state.lock().limit = limit.ok().flatten().unwrap_or(assumed);
+                growth.state.lock().limit = limit.ok().flatten().unwrap_or(usize::MAX);
             });
         }
         state.busy_bytes = if state.is_busy { state.busy_bytes.saturating_add(bytes) } else { 0 };

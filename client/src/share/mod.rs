@@ -39,9 +39,6 @@ use crate::trace::spans;
 use crate::{AcknowledgementMode, AcquireMode, ConsumerConfig, Error, ShareConsumerConfig};
 use state::State;
 
-/// `recv` waits indefinitely, by polling repeatedly with this timeout.
-const RECV_POLL_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// How long `close` waits for brokers, as in Java.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -164,7 +161,7 @@ impl ShareConsumer {
     /// Same as [`poll`](ShareConsumer::poll).
     pub async fn recv(&self) -> Result<ShareRecord, Error> {
         loop {
-            if let Some(record) = self.inner.poll(1, false, RECV_POLL_TIMEOUT).await?.pop() {
+            if let Some(record) = self.inner.poll(1, false, Duration::MAX).await?.pop() {
                 return Ok(record);
             }
         }

@@ -181,6 +181,7 @@ fn acquired_records(
     let Some(first) = data.acquired_records.first() else { return Default::default() };
     let bytes = data.records.as_ref().and_then(|records| records.bytes()).cloned().unwrap_or_default();
     let mut decoded = Vec::new();
+    let partition = TopicPartition { topic: crate::topic_name::intern(&partition.topic), ..partition };
     let mut chunk = Chunk::new(partition, 0, first.first_offset, &bytes, Vec::new());
     let error = chunk.drain(&mut decoded, usize::MAX, &inner.decode_config).err();
     // Offsets without a record belong to control batches or were compacted away. After a decoding

@@ -2,7 +2,6 @@
 
 use super::end::Intent;
 use super::{TransactionOutcome, TransactionalSession};
-use crate::committed::offsets_after;
 use crate::{ConsumerRecord, Error, ProducerRecord};
 
 /// Consumed records and the transaction in which their results are sent. Dropping it aborts the
@@ -52,8 +51,9 @@ impl<'a> Transaction<'a> {
     /// - A broker rejected the transaction for a reason that will recur, such as a record that is
     ///   too large. The transaction was aborted, and the next one has the same records.
     pub async fn commit(self) -> Result<TransactionOutcome, Error> {
+        let offsets = self.session.consumer().offsets_after(&self.records);
         if let Some(pending) = &mut self.session.pending {
-            pending.intent = Intent::Commit(offsets_after(&self.records));
+            pending.intent = Intent::Commit(offsets);
         }
         self.session.wait_for_outcome().await
     }

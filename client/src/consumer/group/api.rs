@@ -202,7 +202,7 @@ impl Consumer {
     /// and the error has the kind [`Rebalanced`](crate::ErrorKind::Rebalanced).
     pub async fn commit_records<'a>(&self, records: impl IntoIterator<Item = &'a ConsumerRecord>) -> Result<(), Error> {
         self.inner.check_open()?;
-        let (group, offsets) = (self.group()?, committed::offsets_after(records));
+        let (group, offsets) = (self.group()?, self.offsets_after(records));
         let mut offsets = self.inner.state.lock().bind(offsets);
         let revoked = offsets.extract_if(|_, offset| offset.assignment_id.is_none() && group.is_member()).last();
         spans::around(self.commit_span(), group.commit(offsets)).await?;
@@ -242,7 +242,7 @@ impl Consumer {
     /// # Errors
     /// Same as [`store_offsets`](Consumer::store_offsets).
     pub fn store_records<'a>(&self, records: impl IntoIterator<Item = &'a ConsumerRecord>) -> Result<(), Error> {
-        self.store_offsets(committed::offsets_after(records))
+        self.store_offsets(self.offsets_after(records))
     }
 
     /// Returns the group's committed offsets for these partitions. Partitions without a committed
@@ -274,6 +274,17 @@ impl Consumer {
     pub(crate) fn group_member(&self) -> Result<(&Str, committed::ConsumerGroupMetadata), Error> {
         let group = self.group()?;
         Ok((group.coordinator.group(), group.identity(&self.inner)?))
+    }
+
+    /// Returns the offsets after these records, except for those of deleted topics.
+    pub(crate) fn offsets_after<'a>(
+        &self,
+        records: impl IntoIterator<Item = &'a ConsumerRecord>,
+    ) -> HashMap<TopicPartition, CommittedOffset> {
+        // The application's iterator must not run under the lock.
+        let records = Vec::from_iter(records);
+        let state = self.inner.state.lock();
+        committed::offsets_after(records.into_iter().filter(|record| !state.is_of_deleted_topic(record)))
     }
 
     /// Returns the offsets that do not belong to deleted topics, and the ids of their topics.

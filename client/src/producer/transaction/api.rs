@@ -7,7 +7,6 @@ use tokio::sync::oneshot;
 use super::super::Producer;
 use super::registration::PendingTxnOffsets;
 use super::{Phase, TransactionManager};
-use crate::committed::offsets_after;
 use crate::trace::spans;
 use crate::{CommittedOffset, Consumer, ConsumerRecord, Error, TopicPartition};
 
@@ -76,7 +75,7 @@ impl Producer {
         consumer: &Consumer,
         records: impl IntoIterator<Item = &'a ConsumerRecord>,
     ) -> Result<(), Error> {
-        self.commit_offsets(consumer, offsets_after(records)).await
+        self.commit_offsets(consumer, consumer.offsets_after(records)).await
     }
 
     /// Commits offsets for the consumer's group as part of the transaction; they take effect when

@@ -166,6 +166,64 @@ async fn a_member_that_starts_at_the_end_reads_all_of_a_topic_that_was_recreated
     assert_eq!(consumer.poll(ms(10_000)).await.unwrap().len(), 10);
 }
 
+/// Gives the topic another id, and waits until the consumer has seen it.
+async fn change_topic_id(simulation: &Simulation, id: u128) {
+    simulation.state().model.topic_id = Some(crate::Uuid::from_u128(id));
+    sleep(ms(2000)).await;
+}
+
+async fn reader_of_partition_0(simulation: &Simulation) -> Consumer {
+    let config = simulation.consumer().enable_auto_offset_store(false).set("metadata.max.age.ms", "500");
+    let consumer = config.unwrap().build().await.unwrap();
+    consumer.assign(&[partition(0)]).await.unwrap();
+    consumer
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_of_a_deleted_topic_do_not_cover_those_of_its_successor() {
+    let simulation = filled();
+    let consumer = reader_of_partition_0(&simulation).await;
+    let old = consumer.poll(ms(1000)).await.unwrap();
+    change_topic_id(&simulation, 101).await;
+    let new = consumer.poll(ms(1000)).await.unwrap();
+    assert_eq!((old.len(), new.len()), (10, 10));
+    consumer.store_records(&old.clone()).unwrap();
+    consumer.commit().await.unwrap();
+    assert_eq!(committed(&simulation), None);
+    consumer.commit_records(old.iter().chain(&new[..2])).await.unwrap();
+    assert_eq!(committed(&simulation), Some(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_seek_applies_to_the_topic_that_exists_at_that_time() {
+    let simulation = filled();
+    let consumer = reader_of_partition_0(&simulation).await;
+    consumer.poll(ms(1000)).await.unwrap();
+    for (id, is_recreated_first, expected) in [(101, true, 4), (102, false, 0)] {
+        consumer.pause(&[partition(0)]);
+        if is_recreated_first {
+            simulation.state().model.topic_id = Some(crate::Uuid::from_u128(id));
+        }
+        consumer.seek(&partition(0), crate::Start::Offset(4)).await.unwrap();
+        sleep(ms(200)).await;
+        change_topic_id(&simulation, id).await;
+        consumer.resume(&[partition(0)]);
+        assert_eq!(consumer.recv().await.unwrap().offset, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_still_reports_the_deleted_topic_does_not_reset_the_position() {
+    let simulation = filled();
+    let consumer = reader_of_partition_0(&simulation).await;
+    consumer.poll(ms(1000)).await.unwrap();
+    for expected in 0..3 {
+        change_topic_id(&simulation, 101).await;
+        assert_eq!(consumer.recv().await.unwrap().offset, expected);
+        change_topic_id(&simulation, 100).await;
+    }
+}
+
 #[derive(Debug)]
 struct BrokenAssignor;
 

@@ -276,7 +276,7 @@ pub(crate) async fn a_closed_producer_rejects_records(bootstrap: &str) {
 pub(crate) async fn batches_grow_under_load_within_the_limit_of_their_topic(bootstrap: &str) {
     let topic = unique("growth");
     create(bootstrap, NewTopic::new(topic.as_str()).partitions(1).config("max.message.bytes", "100000")).await;
-    // Returns the mean size of the batches. Without idempotence, a rejected batch would be overtaken.
+    // Returns the mean size of the batches.
     let burst = async |producer: &Producer| {
         let (before, mut deliveries) = (producer.statistics(), Vec::new());
         for _ in 0..500 {
@@ -287,11 +287,13 @@ pub(crate) async fn batches_grow_under_load_within_the_limit_of_their_topic(boot
         let after = producer.statistics();
         (after.bytes - before.bytes) / (after.batches - before.batches)
     };
-    let builder = Producer::builder().bootstrap(bootstrap).enable_idempotence(Some(false));
+    let builder = Producer::builder().bootstrap(bootstrap);
+    // Without idempotence, a rejected batch would be overtaken.
+    let unordered = builder.clone().enable_idempotence(Some(false));
     let growing = builder.clone().build().await.unwrap();
     growing.send(ProducerRecord::to(topic.as_str())).await.unwrap().await.unwrap();
     leat_tests::wait::wait_until_async("the batches have grown", async || burst(&growing).await > 60_000).await;
-    for fixed in [builder.clone().batch_size(16_384), builder.set("batch.size", "16384").unwrap()] {
+    for fixed in [unordered, builder.clone().batch_size(16_384), builder.set("batch.size", "16384").unwrap()] {
         let fixed = fixed.build().await.unwrap();
         assert!(burst(&fixed).await.max(burst(&fixed).await) <= 16_384);
     }
