@@ -3,6 +3,7 @@
 
 use crate::command::{Property, builder};
 use crate::pacer::Pacer;
+use crate::payload::Payload;
 use crate::report::{Latencies, Measurement, Report, Totals};
 use crate::{Common, Error, consume};
 use bytes::Bytes;
@@ -33,6 +34,10 @@ pub struct Options {
     /// Bytes of each value
     #[arg(short, long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(8..))]
     pub size: u64,
+
+    /// Give each record a random key, which spreads small batches over all partitions
+    #[arg(long)]
+    pub random_keys: bool,
 }
 
 /// Runs the latency benchmark.
@@ -74,6 +79,7 @@ pub async fn run(options: &Options) -> Result<Report, Error> {
 async fn send(producer: Producer, options: Options, time_origin: Instant, count: u64) -> Result<(), Error> {
     let topic = Str::from(options.common.topic.as_str());
     let filler = vec![b'x'; usize::try_from(options.size).unwrap_or(usize::MAX).saturating_sub(16)];
+    let mut keys = options.random_keys.then(Payload::keys);
     let mut pacer = Pacer::start(options.rate)?;
     for index in 0..count {
         let due = pacer.wait(index).await?.saturating_duration_since(time_origin);
@@ -81,8 +87,10 @@ async fn send(producer: Producer, options: Options, time_origin: Instant, count:
         value.extend_from_slice(&index.to_be_bytes());
         value.extend_from_slice(&u64::try_from(due.as_nanos()).unwrap_or(u64::MAX).to_be_bytes());
         value.extend_from_slice(&filler);
+        let mut record = ProducerRecord::to(topic.clone()).value(value);
+        record.key = keys.as_mut().map(Payload::value);
         // A record that fails does not arrive, which the receiver reports.
-        drop(producer.send(ProducerRecord::to(topic.clone()).value(value)).await?);
+        drop(producer.send(record).await?);
     }
     producer.close().await;
     Ok(())

@@ -1,5 +1,5 @@
-//! Record values: random letters, which compress like text without repeats. They are the same in
-//! every run and against every broker.
+//! Record keys and values: random letters, which compress like text without repeats. They are the
+//! same in every run and against every broker.
 
 use bytes::Bytes;
 
@@ -9,6 +9,8 @@ const VALUE_POOL_BYTES: usize = 1 << 16;
 
 /// The pool size if values may be compressed: larger than the windows of lz4 and snappy.
 const COMPRESSED_VALUE_POOL_BYTES: usize = 1 << 20;
+
+const KEY_BYTES: usize = 8;
 
 /// A source of fixed-size values. Each value is a slice of the pool at a different position.
 #[derive(Debug)]
@@ -26,6 +28,11 @@ impl Payload {
             .map(|_| b'A' + u8::try_from(next_random(&mut rng_state) % 26).unwrap_or(0))
             .collect();
         Self { pool: Bytes::from(letters), size, rng_state }
+    }
+
+    /// A source of about 65,000 distinct keys.
+    pub(crate) fn keys() -> Self {
+        Self::new(KEY_BYTES, false)
     }
 
     /// The next value; shares the pool's memory.

@@ -44,6 +44,10 @@ pub struct Options {
     /// Records per second [default: as fast as possible]
     #[arg(short, long)]
     pub rate: Option<f64>,
+
+    /// Give each record a random key, which spreads small batches over all partitions
+    #[arg(long)]
+    pub random_keys: bool,
 }
 
 /// The deliveries of records that share a start time.
@@ -100,10 +104,18 @@ async fn send(
     let compresses = |property: &Property| property.key == "compression.type";
     let may_compress = common.command_config.is_some() || common.properties.iter().any(compresses);
     let mut payload = Payload::new(options.size, may_compress);
-    let mut new_record = || ProducerRecord::to(topic.clone()).value(payload.value());
-    // Compression would exploit repeated values, so they are reused only without it.
-    let prebuilt: Vec<_> =
-        if may_compress { Vec::new() } else { (0..DELIVERY_CHUNK_RECORDS).map(|_| new_record()).collect() };
+    let mut keys = options.random_keys.then(Payload::keys);
+    let mut new_record = || {
+        let mut record = ProducerRecord::to(topic.clone()).value(payload.value());
+        record.key = keys.as_mut().map(Payload::value);
+        record
+    };
+    // Compression would exploit repeated values, and repeated keys would miss partitions.
+    let prebuilt: Vec<_> = if may_compress || options.random_keys {
+        Vec::new()
+    } else {
+        (0..DELIVERY_CHUNK_RECORDS).map(|_| new_record()).collect()
+    };
     let mut start = started;
     for index in 0..options.records {
         match &mut pacer {

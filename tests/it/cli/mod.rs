@@ -3,6 +3,7 @@
 //! `LEAT_TEST_BOOTSTRAP=HOST:PORT` runs the client commands against another broker, such as Apache
 //! Kafka.
 
+mod bench;
 mod broker;
 mod certificates;
 mod cluster_procedures;

@@ -2,7 +2,6 @@
 min.insync.replicas=2."""
 
 import shutil
-import subprocess
 import tempfile
 from collections import defaultdict
 from contextlib import contextmanager
@@ -38,7 +37,7 @@ class KafkaCluster:
 
     def __init__(self, directory: Path, settings: dict[str, object]) -> None:
         self.directory, self.settings = directory, {**REPLICATED, **settings}
-        self.peers = {node: KafkaPeer(directory / f"node-{node}") for node in (1, 2, 3)}
+        self.peers = {node: KafkaPeer(directory / f"node-{node}", cpu=None) for node in (1, 2, 3)}
         self.bootstrap = ",".join(peer.bootstrap for peer in self.peers.values())
         self.servers: dict[int, Server] = {}
         for node in self.peers:
@@ -47,8 +46,7 @@ class KafkaCluster:
     def launch(self, node: int) -> None:
         own = {"node.id": node, "controller.quorum.voters": ",".join(f"{id}@127.0.0.1:{peer.port + 1}" for id, peer in self.peers.items()),
                "log.segment.delete.delay.ms": 0, "transaction.state.log.replication.factor": 3, "transaction.state.log.min.isr": 2}
-        self.servers[node] = server = self.peers[node].start(settings={**own, **self.settings})
-        subprocess.run(["taskset", "-a", "-p", "-c", "0-1023", str(server.pid)], check=False, capture_output=True)
+        self.servers[node] = self.peers[node].start(settings={**own, **self.settings})
 
 
 @contextmanager

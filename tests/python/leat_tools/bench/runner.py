@@ -1,5 +1,6 @@
 """Measures sections of bench/README.md. After each, it saves the rounds in bench/results, and writes the page, its
-chart and the headline of README.md from all saved sections. A run with --quick or --query only prints."""
+chart and the headline of README.md from all saved sections. A run with --quick, --query, --systems, --partitions
+or --measures only prints."""
 
 import argparse
 import dataclasses
@@ -25,7 +26,7 @@ from .nexmark.query import NAMES
 from .page import markdown, tables
 from .page.chart import chart
 from .page.tables import Results, Table
-from .section import Section, Sizes
+from .section import SYSTEMS, Section, Sizes
 from .steal import stolen_s
 
 RESULTS = ROOT / "bench/results"
@@ -45,10 +46,12 @@ class Definition:
     has_baseline: bool = False
     # A key of `REQUIREMENTS`, if the section needs more than the standard library.
     environment: str = ""
+    timeout_s: int = 1800
 
 
 # Each has a module of its name in `sections`.
 SECTIONS = {
+    "partitions": Definition("Many partitions", tables.partitions, has_baseline=True, timeout_s=4 * 3600),
     "nexmark": Definition("Nexmark", tables.nexmark),
     "windows": Definition("Windows and formats", tables.windows, cores=1, has_baseline=True),
     "join": Definition("A join that spills", tables.join, cores=1),
@@ -126,18 +129,18 @@ def version(binary: Path) -> str:
 
 def measure(args: argparse.Namespace) -> Iterator[tuple[str, dict[str, Any]]]:
     sizes = Sizes.quick() if args.quick else Sizes()
-    sizes = dataclasses.replace(sizes, rounds=args.rounds or sizes.rounds)
+    sizes = dataclasses.replace(sizes, **{name: value for name, value in vars(args).items() if value and name in vars(sizes)})
     commit = subprocess.check_output(["git", "rev-parse", "--short", args.commit], cwd=ROOT, text=True).strip()
     with tempfile.TemporaryDirectory(prefix="leat-page-") as root:
         binary = private_copy(require_binary(), Path(root, "leat"))
         baseline = private_copy(require_binary(args.baseline), Path(root, "baseline")) if args.baseline else None
         os.environ["LEAT_BIN"] = str(binary)
         for name in args.only or SECTIONS:
-            section = Section(sizes, Path(tempfile.mkdtemp(dir=root)), binary, None, args.query or NAMES)
+            section = Section(sizes, Path(tempfile.mkdtemp(dir=root)), binary, None, args.query or NAMES, args.systems or SYSTEMS)
             section.versions["leat"] = f"{version(binary)} ({commit})"
             if baseline and SECTIONS[name].has_baseline:
                 section.baseline, section.versions["baseline"] = baseline, f"{version(baseline)} ({args.baseline.name})"
-            yield name, run_section(name, section, args.timeout)
+            yield name, run_section(name, section, args.timeout or SECTIONS[name].timeout_s)
 
 
 def save(file: Path, saved: dict[str, Any]) -> None:
@@ -171,20 +174,33 @@ def write_pages() -> None:
     log_progress("wrote README.md, bench/README.md and bench/peers.svg")
 
 
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return int(text)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--baseline", type=Path, metavar="BINARY", help="an earlier release of `leat`; the page shows the file's name")
     parser.add_argument("--only", choices=SECTIONS, action="extend", nargs="+", metavar="SECTION", help="of %(choices)s")
     parser.add_argument("--query", choices=NAMES, action="extend", nargs="+", metavar="QUERY", help="run only these Nexmark queries")
+    parser.add_argument("--systems", choices=SYSTEMS, nargs="+", help="run only these brokers in the sections that compare with Kafka")
     parser.add_argument("--quick", action="store_true", help="tiny sizes, to test the benchmark itself")
-    parser.add_argument("--rounds", type=int, help="default: 3, or 1 with --quick")
+    parser.add_argument("--rounds", type=positive, help="default: 3, or 1 with --quick")
     parser.add_argument("--commit", default="HEAD", help="the commit from which the binary was built (default: %(default)s)")
-    parser.add_argument("--timeout", type=int, default=1800, metavar="SECONDS", help="limit for one section (default: %(default)s)")
+    parser.add_argument("--timeout", type=int, metavar="SECONDS", help="limit for one section (default: 1800, or four hours for `partitions`)")
     parser.add_argument("--output", type=Path, metavar="DIRECTORY", help="save the rounds here instead, and write no page")
     parser.add_argument("--render", action="store_true", help="measure nothing, and write the pages from the saved sections")
+    keyed = parser.add_argument_group("the section `partitions`")
+    keyed.add_argument("--partitions", dest="keyed_partitions", type=positive, nargs="+", metavar="COUNT", help=f"default: {Sizes.keyed_partitions}")
+    keyed.add_argument("--measures", dest="keyed_measures", choices=Sizes.keyed_measures, nargs="+", metavar="MEASURE", help="of %(choices)s")
+    keyed.add_argument("--rate", dest="keyed_rate", type=positive, metavar="RECORDS", help=f"per second (default: {Sizes.keyed_rate})")
+    keyed.add_argument("--warm-up", dest="keyed_warm_up_s", type=positive, metavar="SECONDS", help=f"doubled for Kafka (default: {Sizes.keyed_warm_up_s})")
+    keyed.add_argument("--seconds", dest="keyed_s", type=positive, metavar="SECONDS", help=f"of each measurement (default: {Sizes.keyed_s})")
     args, failures = parser.parse_args(), []
-    if args.rounds is not None and args.rounds < 1:
-        parser.error("--rounds must be at least 1")
+    if "baseline" in (args.systems or ()) and not args.baseline:
+        parser.error("--systems baseline needs --baseline BINARY")
     if args.render:
         write_pages()
         return 0
@@ -192,7 +208,7 @@ def main() -> int:
         failures += saved["failures"]
         if args.output:
             save(args.output / f"{name}.json", saved)
-        elif saved["figures"] and not (args.quick or args.query):
+        elif saved["figures"] and not (args.quick or args.query or args.systems or args.keyed_partitions or args.keyed_measures):
             save(RESULTS / f"{name}.json", saved)
             write_pages()
         print(*map(markdown.render, part(name, saved).tables), sep="\n\n", end="\n\n", flush=True)

@@ -1,6 +1,6 @@
 """What a section receives, and how it records figures and failures."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -11,6 +11,7 @@ from .leat_peer import LeatPeer
 from .machine import BROKER_CPU, log_progress
 
 Peer = KafkaPeer | LeatPeer
+SYSTEMS = ("leat", "baseline", "kafka")
 
 
 @dataclass(frozen=True)
@@ -45,6 +46,12 @@ class Sizes:
     # Records of 1 kB that only the scrubber reads, which must take longer than `scrub_s`.
     cold_records: int = 4_000_000
     scrub_s: int = 60
+    # The load with random keys on many partitions.
+    keyed_partitions: Sequence[int] = (100, 1000)
+    keyed_measures: Sequence[str] = ("highest", "steady", "slow-disk", "restart")
+    keyed_rate: int = 5000
+    keyed_warm_up_s: int = 30
+    keyed_s: int = 60
 
     @classmethod
     def quick(cls) -> "Sizes":
@@ -53,7 +60,7 @@ class Sizes:
             file_rows=50_000, window_rows=100_000, http_records=50_000, tiered_gb=0.1, compacted_records=50_000, load_records=50_000,
             replicated_records=30_000, requests=10_000, latency_s=2, rounds=1, load_rounds=1, pattern_events=(2000, 30_000),
             lookup_rows=2000, lookup_s=1, connector_rows=1000, snapshot_rows=10_000, restart_partitions=(10, 50), heavy_sql_pairs=1,
-            cold_records=100_000, scrub_s=2)
+            cold_records=100_000, scrub_s=2, keyed_partitions=(10,), keyed_warm_up_s=1, keyed_s=2)
 
 
 @dataclass
@@ -65,6 +72,7 @@ class Section:
     baseline: Path | None
     # The Nexmark queries to run.
     queries: list[str]
+    systems: Sequence[str] = SYSTEMS
     # A section adds each figure as soon as it has it, so that a later failure does not lose it.
     figures: dict[str, Any] = field(default_factory=dict)
     versions: dict[str, str] = field(default_factory=dict)
@@ -90,9 +98,11 @@ class Section:
     def peers(self, cpu: str | None = BROKER_CPU) -> dict[str, Peer]:
         """The brokers to compare, which can run side by side. None has been started."""
         peers: dict[str, Peer] = {}
-        with self.attempt("kafka"):
-            peers["kafka"] = KafkaPeer(self.directory, cpu=cpu)
-            self.versions["kafka"] = KafkaPeer.version
+        if "kafka" in self.systems:
+            with self.attempt("kafka"):
+                peers["kafka"] = KafkaPeer(self.directory, cpu=cpu)
+                self.versions["kafka"] = KafkaPeer.version
         if self.baseline:
             peers["baseline"] = LeatPeer(self.directory / "baseline", binary=self.baseline, cpu=cpu)
-        return peers | {"leat": LeatPeer(self.directory, binary=self.binary, cpu=cpu)}
+        peers["leat"] = LeatPeer(self.directory, binary=self.binary, cpu=cpu)
+        return {name: peer for name, peer in peers.items() if name in self.systems}

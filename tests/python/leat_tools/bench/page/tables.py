@@ -176,6 +176,24 @@ def replicas(results: Results) -> Iterator[Table]:
     return brokers(results, BrokerRow("three replicas, synced (CPU s/GB)", "replicas", "CPU s/GB"))
 
 
+def partitions(results: Results) -> Iterator[Table]:
+    sizes, rate = results.sizes, f"{results.sizes['keyed_rate']:,}/s"
+    cpu = {"cpu_us_per_record": " (CPU us per record)"}
+    paced = {"p50_us": ", acknowledgement p50 (us)", "p99_us": ", acknowledgement p99 (us)", **cpu}
+    measures = {
+        "highest": ("highest rate", {"records_per_s": " (records/s)", **cpu}),
+        "steady": (rate, {**paced, "writes_per_record": " (device writes per record and broker)"}),
+        "slow-disk": (f"{rate} on a slow disk", paced),
+        "restart": ("restart after a kill", {"seconds": " (s)"}),
+    }
+    rows = [
+        BrokerRow(f"{count:,} partitions, {measures[what][0]}{suffix}", f"{what} {count}", figure,
+                  is_higher_better=figure == "records_per_s", is_headline=what == "highest" or (what, figure) == ("steady", "p99_us"))
+        for count in sizes["keyed_partitions"] for what in sizes["keyed_measures"] for figure, suffix in measures[what][1].items()]
+    title = f"{sizes['keyed_s']} s after {sizes['keyed_warm_up_s']} s of warm-up, on {results.saved['versions'].get('file_system')}"
+    return (replace(table, title=title) for table in brokers(results, *rows))
+
+
 def interference(*rows: Row) -> Table:
     return Table("synced produce, p99 (us)", list(rows), "beside this work", "control")
 
