@@ -160,8 +160,7 @@ fn start(context: &Rc<Context>, frame: BytesMut, permit: Permit) -> Result<Start
             response: handle_raw_sasl(context.clone(), frame, permit),
         });
     }
-    let mut reader = Reader::new(frame.clone());
-    let header = RequestHeader::decode(&mut reader).map_err(|error| CloseReason::MalformedHeader(Box::new(error)))?;
+    let (header, body) = split_header(&frame)?;
     let api = match ApiKey::from_i16(header.api_key) {
         Some(api) if api.api().served => api,
         None if cluster_api::is_request(&header) => cluster_api::ACCOUNTED_AS,
@@ -172,9 +171,8 @@ fn start(context: &Rc<Context>, frame: BytesMut, permit: Permit) -> Result<Start
     tracing::trace!(peer = %context.peer, api = header.api_key, version = header.api_version, "request");
     let is_metered = context.start_metering(&header);
     let metered = |future| if is_metered { MeteredFuture::wrap(context.clone(), future) } else { future };
-    let body = frame.slice(frame.len() - reader.remaining()..);
     if api == ApiKey::Produce {
-        let future = produce::start(context, &header, frame, body, permit)?;
+        let future = produce::start(context, header, frame, body, permit)?;
         // The batches are already proposed, so the next request can start.
         return Ok(StartedRequest { api, is_pipelined: true, response: metered(future) });
     }
@@ -192,6 +190,13 @@ fn start(context: &Rc<Context>, frame: BytesMut, permit: Permit) -> Result<Start
     drop(frame);
     let request = RawRequest { context: context.clone(), header, api, body };
     Ok(StartedRequest { api, is_pipelined: false, response: metered(request.dispatch(permit)) })
+}
+
+/// Returns the header and the body, which both share the frame's memory.
+fn split_header(frame: &Bytes) -> Result<(RequestHeader, Bytes), CloseReason> {
+    let mut reader = Reader::new(frame.clone());
+    let header = RequestHeader::decode(&mut reader).map_err(|error| CloseReason::MalformedHeader(Box::new(error)))?;
+    Ok((header, frame.slice(frame.len() - reader.remaining()..)))
 }
 
 /// Boxes each API's future separately: a single future for all APIs would be as large as the

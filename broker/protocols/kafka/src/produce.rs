@@ -7,6 +7,7 @@
 //! header in place. The exception is a message set of a legacy version, which is converted first.
 
 use std::ops::Range;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,7 @@ use leat_protocol::wire::Reader;
 use leat_protocol::{ApiKey, ErrorCode, Message as _, Records, Str, Uuid};
 use leat_replica::{Acks, ProposalOutcome};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::context::{Context, TopicRef};
 use super::schema_validation::SchemaCheck;
@@ -56,7 +57,7 @@ const ABORTABLE_VERSION: i16 = 11;
 /// commit.
 pub(super) fn start(
     context: &Rc<Context>,
-    header: &RequestHeader,
+    header: RequestHeader,
     frame: Bytes,
     body: Bytes,
     permit: Permit,
@@ -66,7 +67,7 @@ pub(super) fn start(
         return Err(CloseReason::UnsupportedVersion { api: ApiKey::Produce, version });
     }
     let bytes = frame.len() as u64;
-    let request = decode(frame, body, version)?;
+    let request = decode(header, frame, body)?;
     context.set_request_timeout(request.timeout);
     let in_flight = validate_and_propose(context, request, &Arc::new(permit));
     let response = await_commit(context.clone(), in_flight, version, correlation_id);
@@ -98,8 +99,11 @@ struct DecodedTopic {
     partitions: Vec<(i32, Option<BytesMut>)>,
 }
 
-/// Decodes the request and splits the frame into its batches.
-fn decode(frame: Bytes, body: Bytes, version: i16) -> Result<DecodedRequest, CloseReason> {
+/// Decodes the request and splits the frame into its batches. That copies the frame if anything else
+/// still shares it, as the header's client id does.
+fn decode(header: RequestHeader, frame: Bytes, body: Bytes) -> Result<DecodedRequest, CloseReason> {
+    let version = header.api_version;
+    drop(header);
     let mut reader = Reader::new(body);
     let request = match version {
         BATCH_VERSION.. => ProduceRequest::decode(&mut reader, version),
@@ -161,7 +165,12 @@ struct InFlightTopic {
 /// A batch that is being validated or is already proposed.
 struct InFlightBatch {
     partition: Arc<Partition>,
-    proposed: oneshot::Receiver<Result<ProposedBatch, Rejection>>,
+    validation: Validation,
+}
+
+enum Validation {
+    Done(ProposedBatch),
+    Queued(oneshot::Receiver<Result<ProposedBatch, Rejection>>),
 }
 
 /// A batch that was sent to its partition's shard.
@@ -246,15 +255,15 @@ fn validate_and_propose_batch(
     let is_message_set = options.version < BATCH_VERSION && message_set::is_message_set(&batch);
     let may_validate_inline = !is_message_set && !config.validates_schemas() && context.validation_queue.is_empty();
     let checked = if may_validate_inline { try_validate_inline(&batch, &config)? } else { None };
+    if let Some(checked) = checked {
+        let proposed = proposal.propose(apply_topic_config(batch, &checked, &config, now_ms())?);
+        return Ok(InFlightBatch { partition, validation: Validation::Done(proposed) });
+    }
     let (reply, proposed) = oneshot::channel();
     let propose = move |validated: Result<ValidatedBatch, Rejection>| {
         // The client may have disconnected.
         let _ = reply.send(validated.map(|validated| proposal.propose(validated)));
     };
-    if let Some(checked) = checked {
-        propose(apply_topic_config(batch, &checked, &config, now_ms()));
-        return Ok(InFlightBatch { partition, proposed });
-    }
     let conversions = is_message_set.then(|| context.server.metrics.produce_conversions.clone());
     let schema_check =
         config.validates_schemas().then(|| SchemaCheck::new(context.server.clone(), partition.clone(), config.clone()));
@@ -274,7 +283,7 @@ fn validate_and_propose_batch(
             }
         }
     });
-    Ok(InFlightBatch { partition, proposed })
+    Ok(InFlightBatch { partition, validation: Validation::Queued(proposed) })
 }
 
 fn check_acks(acks: i16) -> Result<(), Rejection> {
@@ -391,13 +400,14 @@ async fn await_commit(
     correlation_id: i32,
 ) -> Result<Option<Reply>, CloseReason> {
     let InFlightRequest { acks, deadline, topics } = in_flight;
+    let mut timer = pin!(sleep_until(deadline));
     let mut response = ProduceResponse::default();
     let mut leaders = Vec::new();
     for topic in topics {
         let mut partition_responses = Vec::with_capacity(topic.partitions.len());
         for (index, sequenced, in_flight_batch) in topic.partitions {
             let mut partition_response = match in_flight_batch {
-                Ok(in_flight_batch) => await_batch_commit(index, in_flight_batch, deadline).await,
+                Ok(in_flight_batch) => await_batch_commit(index, in_flight_batch, timer.as_mut()).await,
                 Err(rejection) => error_response(index, rejection),
             };
             if let Some(batch) = sequenced {
@@ -439,20 +449,36 @@ async fn await_commit(
 }
 
 /// Waits until a batch is as durable as `acks` requires, or is rejected.
-async fn await_batch_commit(index: i32, in_flight_batch: InFlightBatch, deadline: Instant) -> PartitionProduceResponse {
-    let InFlightBatch { partition, proposed } = in_flight_batch;
-    let ProposedBatch { log_append_time, bytes, records, outcome } = match timeout_at(deadline, proposed).await {
-        Ok(Ok(Ok(proposed))) => proposed,
-        Ok(Ok(Err(rejection))) => return error_response(index, rejection),
-        // The validation task was dropped: the broker is shutting down.
-        Ok(Err(_)) => return outcome_response(index, &partition, -1, Some(ProposalOutcome::NotLeader)),
-        Err(_) => return outcome_response(index, &partition, -1, None),
+async fn await_batch_commit(
+    index: i32,
+    in_flight_batch: InFlightBatch,
+    mut timer: Pin<&mut Sleep>,
+) -> PartitionProduceResponse {
+    let InFlightBatch { partition, validation } = in_flight_batch;
+    let ProposedBatch { log_append_time, bytes, records, outcome } = match validation {
+        Validation::Done(proposed) => proposed,
+        Validation::Queued(proposed) => match before(timer.as_mut(), proposed).await {
+            Some(Ok(Ok(proposed))) => proposed,
+            Some(Ok(Err(rejection))) => return error_response(index, rejection),
+            // The validation task was dropped: the broker is shutting down.
+            Some(Err(_)) => return outcome_response(index, &partition, -1, Some(ProposalOutcome::NotLeader)),
+            None => return outcome_response(index, &partition, -1, None),
+        },
     };
-    let outcome = timeout_at(deadline, outcome).await.map(|outcome| outcome.unwrap_or(ProposalOutcome::NotLeader)).ok();
+    let outcome = before(timer, outcome).await.map(|outcome| outcome.unwrap_or(ProposalOutcome::NotLeader));
     if let Some(ProposalOutcome::Appended { .. }) = outcome {
         partition.traffic.record_produce(bytes, records);
     }
     outcome_response(index, &partition, log_append_time, outcome)
+}
+
+/// Like `timeout_at`, with one timer for all batches of a request.
+async fn before<T>(timer: Pin<&mut Sleep>, future: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        output = future => Some(output),
+        () = timer => None,
+    }
 }
 
 fn error_response(index: i32, rejection: Rejection) -> PartitionProduceResponse {
@@ -503,5 +529,29 @@ fn rejection_for_state(partition: &Partition) -> Rejection {
         }
         State::Deleted => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.into(),
         State::Open | State::Closed | State::Moved | State::Retired => ErrorCode::NOT_LEADER_OR_FOLLOWER.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use leat_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
+    use leat_protocol::wire::Writer;
+
+    use super::*;
+
+    #[test]
+    fn a_batch_keeps_its_address() {
+        let partition_data = vec![PartitionProduceData { index: 0, records: Some(Bytes::from(vec![7; 100]).into()) }];
+        let topic_data = vec![TopicProduceData { name: "t".into(), topic_id: Uuid::nil(), partition_data }];
+        let request = ProduceRequest { transactional_id: Some("id".into()), topic_data, ..ProduceRequest::default() };
+        let header = RequestHeader { api_key: 0, api_version: 8, correlation_id: 1, client_id: Some("client".into()) };
+        let mut writer = Writer::new();
+        header.encode(&mut writer).unwrap();
+        request.encode(&mut writer, 8).unwrap();
+        let frame = BytesMut::from(&writer.finish_bytes().unwrap()[..]).freeze();
+        let address = frame[frame.len() - 100..].as_ptr();
+        let (header, body) = crate::split_header(&frame).unwrap();
+        let decoded = decode(header, frame, body).unwrap();
+        assert_eq!(decoded.topics[0].partitions[0].1.as_ref().unwrap().as_ptr(), address);
     }
 }
