@@ -8,6 +8,7 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
+use std::ffi::{c_int, c_long};
 use std::time::{Duration, Instant};
 
 use mimalloc::MiMalloc;
@@ -17,6 +18,13 @@ const SMALL_BYTES_MAX: usize = 1024;
 
 /// For each thread. Purged memory costs page faults when it is used again.
 const PURGE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// `mi_option_purge_delay` in `mimalloc.h`.
+const PURGE_DELAY_OPTION: c_int = 15;
+
+/// mimalloc returns all free pages at this interval, however recently they were used. With its
+/// default of a second, a busy broker keeps faulting its large buffers in again.
+const PURGE_DELAY_MS: c_long = 10_000;
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -50,10 +58,17 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
-// SAFETY: this is the signature in `mimalloc.h`, of the library that the allocator above links. The
-// function takes no pointers, frees only unused pages, and may be called from any thread.
+// SAFETY: these are the signatures in `mimalloc.h`, of the library that the allocator above links.
+// `mi_collect` takes no pointers, frees only unused pages, and may be called from any thread.
 unsafe extern "C" {
     safe fn mi_collect(force: bool);
+    fn mi_option_set_default(option: c_int, value: c_long);
+}
+
+/// Sets the purge delay, unless `MIMALLOC_PURGE_DELAY` does. Call this before any thread is spawned.
+pub(crate) fn configure() {
+    // SAFETY: the function checks the option's range, and no other thread reads the options yet.
+    unsafe { mi_option_set_default(PURGE_DELAY_OPTION, PURGE_DELAY_MS) }
 }
 
 /// Frees this thread's empty pages, and returns the free pages of all threads to the kernel.

@@ -5,6 +5,7 @@ mod allocator;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    allocator::configure();
     leat_broker::set_allocator_purge(allocator::purge);
     leat_cli::main()
 }

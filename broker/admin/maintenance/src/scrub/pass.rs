@@ -25,6 +25,10 @@ const PERIOD_MIN: Duration = Duration::from_secs(30);
 /// limit keeps one failing log from starving the others.
 const ATTEMPTS_MAX: usize = 16;
 
+/// For this long after the start of a full pass or of the broker, passes skip the segments that were
+/// written since then. `leat.scrub.interval.ms` is the upper bound.
+const FULL_PASS_PERIOD: Duration = Duration::from_secs(600);
+
 const CURSOR_SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Scrubber {
@@ -32,6 +36,8 @@ pub(super) struct Scrubber {
     /// `None` between passes.
     cursor: Option<Cursor>,
     saved_at: Instant,
+    /// When the last full pass started, also in Unix milliseconds.
+    full_pass_at: (Instant, i64),
     throttle: Throttle,
     findings: Findings,
     identity: IdentityFiles,
@@ -45,7 +51,15 @@ impl Scrubber {
         });
         let now = Instant::now();
         let identity = IdentityFiles::load(&server.env, &server.directory);
-        Self { server, cursor, identity, saved_at: now, throttle: Throttle::new(now), findings: Findings::default() }
+        Self {
+            server,
+            cursor,
+            identity,
+            saved_at: now,
+            full_pass_at: (now, now_ms()),
+            throttle: Throttle::new(now),
+            findings: Findings::default(),
+        }
     }
 
     pub(super) async fn run(&mut self) {
@@ -57,7 +71,9 @@ impl Scrubber {
                 let is_resumed = self.cursor.is_some();
                 started = Instant::now();
                 self.repair_identity();
+                let full_pass_at = if self.is_full_pass_due() { (started, now_ms()) } else { self.full_pass_at };
                 self.pass().await;
+                self.full_pass_at = full_pass_at;
                 period = if is_resumed { Duration::ZERO } else { PERIOD_MIN.max(started.elapsed() * PERIOD_FACTOR) };
             }
             self.findings.report(&self.server, self.cursor);
@@ -69,6 +85,11 @@ impl Scrubber {
         if let Err(error) = self.identity.repair(&self.server.env) {
             tracing::error!(%error, "could not replace a corrupt file that the next start needs");
         }
+    }
+
+    fn is_full_pass_due(&self) -> bool {
+        let interval = Duration::from_millis(self.server.config().leat_scrub_interval_ms);
+        self.full_pass_at.0.elapsed() >= FULL_PASS_PERIOD.min(interval)
     }
 
     fn is_enabled(&self) -> bool {
@@ -109,10 +130,15 @@ impl Scrubber {
     async fn scrub(&mut self, partition: &Arc<Partition>, start: Cursor) {
         let server = self.server.clone();
         let mut scrub = ReplicaScrub::start(&server, partition, start.offset).await;
+        if let Some(log) = scrub.log.as_mut().filter(|_| !self.is_full_pass_due()) {
+            log.skip_written_since(self.full_pass_at.1);
+        }
+        let mut has_skipped = false;
         let mut comparison = compare::Comparison::new(&server, partition);
         while self.is_enabled()
             && let Some(step) = scrub.step()
         {
+            has_skipped |= step.has_skipped;
             comparison.add(&step).await;
             self.cursor = Some(Cursor { offset: scrub.log.as_ref().map_or(0, LogScrub::offset), ..start });
             if self.saved_at.elapsed() >= CURSOR_SAVE_INTERVAL {
@@ -122,7 +148,11 @@ impl Scrubber {
             let rate = || server.config().leat_scrub_bytes_per_second;
             pace(&mut self.throttle, step.bytes.max(STEP_COST_BYTES_MIN), rate).await;
         }
-        self.findings.record(partition, scrub.has_failed, comparison.has_diverged());
+        // An earlier finding may concern a skipped segment.
+        let has_diverged = comparison.has_diverged().filter(|has_diverged| *has_diverged || !has_skipped);
+        if !has_skipped || scrub.has_failed || has_diverged.is_some() {
+            self.findings.record(partition, scrub.has_failed, has_diverged);
+        }
     }
 
     pub(super) fn save_cursor(&mut self) {

@@ -38,6 +38,7 @@ pub struct LogScrub {
     /// The base offset of the last segment to verify. A pass does not chase the writer.
     last_base_offset: i64,
     scan: Option<SegmentScan>,
+    skip_since_ms: Option<i64>,
 }
 
 /// What one step has verified.
@@ -47,12 +48,33 @@ pub struct Step {
     /// Of the applied entries among those bytes. A cleaned segment has none.
     pub digest: Digest,
     pub cleaned: CleanedBatches,
+    /// See [`LogScrub::skip_written_since`].
+    pub has_skipped: bool,
 }
 
 impl LogScrub {
     /// Starts a pass, or resumes one at its [`LogScrub::offset`].
     pub fn new(reader: LogReader, offset: i64) -> Self {
-        Self { last_base_offset: reader.active_base_offset().unwrap_or(-1), reader, offset, scan: None }
+        Self {
+            last_base_offset: reader.active_base_offset().unwrap_or(-1),
+            reader,
+            offset,
+            scan: None,
+            skip_since_ms: None,
+        }
+    }
+
+    /// Skips the segments to which this process has appended records since a Unix time, unless
+    /// another process has modified them afterwards.
+    pub fn skip_written_since(&mut self, time_ms: i64) {
+        self.skip_since_ms = Some(time_ms);
+    }
+
+    fn should_skip(&self, segment: &Segment) -> bool {
+        self.skip_since_ms.is_some_and(|since_ms| segment.records_written_ms().is_ok_and(|ms| ms >= since_ms))
+&& segment.modified_ms().is_ok_and(|ms| !segment.verified.is_foreign_write(ms))
+// A repair must know all damaged segments.
+&& !self.reader.is_corrupt()
     }
 
     /// The offset below which the log is verified.
@@ -75,6 +97,10 @@ impl LogScrub {
         }
         let next_base_offset = view.segments.get(position + 1).map_or(i64::MAX, |next| next.base_offset);
         let scan = self.scan.take().filter(|scan| Arc::ptr_eq(&scan.segment, segment));
+        if scan.is_none() && self.should_skip(segment) {
+            self.offset = next_base_offset;
+            return Ok(Some(Step { has_skipped: true, ..Step::default() }));
+        }
         let scan = scan.map_or_else(|| SegmentScan::start(&self.reader, segment, self.offset), Ok);
         let is_gap_known = next_base_offset <= self.reader.log_start_offset()
             || view.gaps.iter().any(|gap| gap.until == next_base_offset);

@@ -301,3 +301,16 @@ fn the_errors_of_a_direct_read_from_a_bad_sector_are_damage() {
         assert_eq!(Error::io("read", Path::new("a"), errno.into()).is_damage(), is_damage);
     }
 }
+
+#[test]
+fn only_recently_written_segments_are_skipped() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut log = create(&Env::default(), temp.path());
+    append(&mut log, 2);
+    let reads = |since_ms| {
+        let mut scrub = LogScrub::new(log.reader(), 0);
+        scrub.skip_written_since(since_ms);
+        scrub.step(1000, 0).unwrap().unwrap().bytes > 0
+    };
+    assert_eq!([0, i64::MAX].map(reads), [false, true]);
+}
