@@ -55,12 +55,19 @@ fn an_incremental_fetch_waits_until_an_append() {
     let mut partition = Partition::new("session-wakes");
     let full = in_session(partition.fetch_request(0), 0, 0);
     let id = partition.connection.call(12, &full).session_id;
-    let mut request = incremental_fetch_request(id, 1);
-    request.max_wait_ms = FOREVER_MS;
-    partition.connection.send(12, &request);
-    partition.reconnect(target()).append(batch(&["a"]));
-    let response = partition.connection.receive::<FetchRequest>(12);
-    assert_eq!(partition_count(&response), 1);
+    let mut producer = partition.reconnect(target());
+    let mut assert_woken = |partition: &mut Partition, epoch| {
+        partition
+            .connection
+            .send(12, &FetchRequest { max_wait_ms: FOREVER_MS, ..incremental_fetch_request(id, epoch) });
+        producer.append(batch(&["a"]));
+        assert_eq!(partition_count(&partition.connection.receive::<FetchRequest>(12)), 1);
+    };
+    assert_woken(&mut partition, 1);
+    // This fetch leaves the partition idle, so the next one depends on its watch.
+    let at_end = in_session(partition.fetch_request(1), id, 2);
+    assert_eq!(partition_count(&partition.connection.call(12, &at_end)), 0);
+    assert_woken(&mut partition, 3);
 }
 
 /// Consumers close their session with such a fetch, using their usual max wait.

@@ -25,7 +25,7 @@ pub(crate) use self::gate::EndCondition;
 pub use self::gate::VerificationCallback;
 pub use self::registry::{LocalPartitions, Registry};
 pub use self::uploads::{ChunkCheck, UploadProgress};
-pub use self::waiters::{Registration, Wakeup};
+pub use self::waiters::{Change, ChangeQueue, Registration, Wakeup};
 
 use leat_config::TopicConfig;
 use leat_replica::producers::{AbortedList, ProducerState};
@@ -261,6 +261,7 @@ impl Partition {
     pub(crate) fn set_state(&self, state: State) {
         let unless_removed = |current| (current < State::Deleted as u8).then_some(state as u8);
         let _ = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, unless_removed);
+        self.waiters.set_last_frame(None);
         self.waiters.wake();
     }
 
@@ -337,7 +338,9 @@ impl Partition {
     }
 
     pub(crate) fn set_log_start(&self, offset: i64) {
-        self.log_start.store(offset, Ordering::Release);
+        if self.log_start.swap(offset, Ordering::AcqRel) != offset {
+            self.waiters.wake();
+        }
     }
 
     /// The chunks in the object store, as of the applied index. Empty until the partition is open.
@@ -548,7 +551,7 @@ impl Partition {
     /// Updates the cached last batch after an append. `frame` is the encoded log entry if the
     /// append was a single small one.
     pub fn on_append(&self, frame: Option<&Bytes>) {
-        self.waiters.on_append(frame);
+        self.waiters.set_last_frame(frame);
     }
 
     /// The batch that spans exactly the given offsets, if it is cached.
@@ -559,6 +562,12 @@ impl Partition {
     /// Wakes the requests that wait for the partition.
     pub fn wake(&self) {
         self.waiters.wake();
+    }
+
+    /// Reports the next change of the state, leader or offsets to `queue`. Call this before reading
+    /// them. It replaces an earlier watch of the same queue.
+    pub fn watch_once(self: &Arc<Self>, queue: &Arc<ChangeQueue>, key: u64) {
+        self.waiters.watch_once(queue, Change { key, partition: Arc::downgrade(self) });
     }
 
     /// Notifies `wakeup` of changes until the registration is dropped.

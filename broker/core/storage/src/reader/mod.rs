@@ -14,6 +14,7 @@ mod range;
 mod remote;
 mod remote_timestamp;
 mod retention;
+mod small;
 mod timestamp;
 
 use std::path::Path;

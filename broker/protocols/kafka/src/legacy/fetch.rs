@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use leat_legacy::LegacyVersion;
 use leat_legacy::message_set::DownConverter;
-use leat_net::fetch_session::{Read, failed};
+use leat_net::fetch_session::{self, Read, failed};
 use leat_net::{CloseReason, ConversionPermit, Reply};
 use leat_node::clock::now_ms;
 use leat_node::partition::Partition;
@@ -39,8 +39,8 @@ pub(super) async fn handle(request: RawRequest, version: LegacyVersion) -> Resul
     let session = context.sessions.borrow_mut().begin(&request, version.current(), now_ms());
     let mut is_converted = false;
     let mut response = match session {
-        Ok(session) => {
-            let mut data = wait_and_convert(&context, request, version, session.partitions().to_vec()).await;
+        Ok(mut session) => {
+            let mut data = wait_and_convert(&context, request, version, &mut session).await;
             let bytes = data.iter().filter_map(|data| data.records.as_ref()).map(|records| records.len() as u64).sum();
             if context.try_charge_fetch(bytes) {
                 is_converted = bytes > 0;
@@ -61,7 +61,7 @@ pub(super) async fn handle(request: RawRequest, version: LegacyVersion) -> Resul
         .map_err(|error| CloseReason::UnencodableResponse(ApiKey::Fetch, Box::new(error)))
 }
 
-/// Returns one entry for each of `reads`.
+/// Returns one entry for each partition of `session`.
 ///
 /// An old consumer advances only by the messages that it receives, so it stays in front of a
 /// transaction marker or an empty batch at the end of the log. The fetch skips those and waits
@@ -70,12 +70,13 @@ async fn wait_and_convert(
     context: &Context,
     mut request: FetchRequest,
     version: LegacyVersion,
-    mut reads: Vec<Read>,
+    session: &mut fetch_session::Context,
 ) -> Vec<PartitionData> {
+    let mut reads = session.partitions().to_vec();
     loop {
-        let fetch = Fetch::open(context, &request, version.current(), &reads).await;
+        let fetch = Fetch::new(context, &request, version.current(), session);
         let (deadline, bytes_max) = (fetch.deadline(), fetch.bytes_max());
-        let (positions, _pins) = fetch.wait_for_positions().await;
+        let (positions, _pins) = fetch.wait_for_positions(&reads).await;
         let mut targets: Vec<Target<'_>> =
             reads.iter_mut().zip(positions).map(|(read, (partition, data))| Target { read, partition, data }).collect();
         let has_skipped = convert_all(context, version, &mut targets, bytes_max, deadline).await;

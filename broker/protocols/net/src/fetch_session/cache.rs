@@ -1,12 +1,15 @@
 //! The fetch sessions of one shard, and their eviction.
 
+use std::any::Any;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 
 use leat_protocol::ErrorCode;
-use leat_protocol::messages::fetch::{FetchRequest, PartitionData};
+use leat_protocol::messages::fetch::FetchRequest;
 
-use super::context::{Context, Read, TopicKey};
+use super::context::{Context, Read, ReadResult, TopicKey};
 use super::partitions::Partitions;
 use super::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, TOPIC_ID_VERSION, next_epoch};
 
@@ -18,11 +21,16 @@ const EVICTION_AGE_MS: i64 = 120_000;
 /// such limit, so its clients can make it cache any number.
 const PARTITIONS_MAX: usize = 1 << 18;
 
+/// A full fetch preallocates for at most this many partitions, since it may list duplicates.
+const PREALLOCATED_MAX: usize = 4096;
+
 #[derive(Debug)]
 pub(super) struct Session {
     /// The epoch of the next request.
     pub(super) epoch: i32,
     pub(super) partitions: Partitions,
+    /// See [`Context::watcher`]. The wrapper keeps the public [`SessionCache`] unwind safe.
+    pub(super) watcher: AssertUnwindSafe<Option<Arc<dyn Any + Send + Sync>>>,
     uses_topic_ids: bool,
     created_ms: i64,
     last_used_ms: i64,
@@ -99,21 +107,22 @@ impl SessionCache {
         self.sessions.get_mut(&id)
     }
 
-    /// Creates a session for a full fetch whose response has all of `data`. Returns its id, or
+    /// Creates a session for a full fetch whose response has all of `results`. Returns its id, or
     /// `NO_SESSION`.
-    pub(super) fn create(&mut self, reads: &[Read], data: &[PartitionData], uses_topic_ids: bool, now_ms: i64) -> i32 {
-        if !self.evict_to_fit(reads.len(), now_ms) {
+    pub(super) fn create(&mut self, results: &[ReadResult], uses_topic_ids: bool, now_ms: i64) -> i32 {
+        if !self.evict_to_fit(results.len(), now_ms) {
             return NO_SESSION;
         }
         let mut partitions = Partitions::default();
-        for read in reads {
+        for ReadResult { read, .. } in results {
             partitions.set(read.clone());
         }
-        partitions.mark_sent(reads, data);
+        partitions.mark_sent(results);
         let session = Session {
             epoch: next_epoch(INITIAL_EPOCH),
             size: partitions.len(),
             partitions,
+            watcher: AssertUnwindSafe(None),
             uses_topic_ids,
             created_ms: now_ms,
             last_used_ms: now_ms,
@@ -168,9 +177,9 @@ impl SessionCache {
             return Ok(Context::sessionless(Vec::new()));
         }
         session.epoch = next_epoch(session.epoch);
-        let reads = session.partitions.reads();
+        let (positions, reads) = session.partitions.active();
         self.touch(id, now_ms);
-        Ok(Context::incremental(reads, id, request.session_epoch))
+        Ok(Context::incremental(positions, reads, id, request.session_epoch))
     }
 
     fn touch(&mut self, id: i32, now_ms: i64) {
@@ -253,8 +262,9 @@ fn requested_partitions(
 /// The partitions of a full fetch, deduplicated. If one is listed twice, the last entry wins, at
 /// the position of the first.
 fn full_fetch_reads(request: &FetchRequest, uses_topic_ids: bool) -> Vec<Read> {
-    let mut reads: Vec<Read> = Vec::new();
-    let mut positions: HashMap<(TopicKey, i32), usize> = HashMap::new();
+    let count = request.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>().min(PREALLOCATED_MAX);
+    let mut reads: Vec<Read> = Vec::with_capacity(count);
+    let mut positions: HashMap<(TopicKey, i32), usize> = HashMap::with_capacity(count);
     for (topic, requested) in requested_partitions(request, uses_topic_ids) {
         let read = Read::new(topic, requested);
         match positions.entry((read.topic.clone(), read.partition)) {

@@ -12,6 +12,9 @@
 //! is full, a consumer gets session id 0 and continues with full fetches. A response never omits
 //! records, errors or a changed high watermark or log start.
 //!
+//! A caller that watches partitions can mark them as idle. Later fetches leave those out, until the
+//! client lists them or the caller activates them.
+//!
 //! The rules match the wire behavior of Apache Kafka 4.3.1. In particular, a partition whose
 //! records were sent moves to the end of its session, so that none starves under `max_bytes`.
 
@@ -23,7 +26,7 @@ mod partitions;
 mod tests;
 
 pub use self::cache::SessionCache;
-pub use self::context::{Context, Read, TopicKey, failed};
+pub use self::context::{Context, Read, ReadResult, TopicKey, failed};
 
 /// The epoch of a request for a new session.
 const INITIAL_EPOCH: i32 = 0;

@@ -1,11 +1,11 @@
 //! The partitions of one session, indexed by topic and partition, and read in rotating order.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use leat_protocol::messages::fetch::PartitionData;
 use leat_protocol::{ErrorCode, Str};
 
-use super::context::{Read, TopicKey};
+use super::context::{Read, ReadResult, TopicKey};
 
 /// One partition of a session: what the client last requested, and the offsets in the last
 /// response.
@@ -43,6 +43,8 @@ impl CachedPartition {
 pub(super) struct Partitions {
     by_position: BTreeMap<u64, CachedPartition>,
     positions: HashMap<TopicKey, BTreeMap<i32, u64>>,
+    /// The positions of the partitions that are not idle.
+    active: BTreeSet<u64>,
     next_position: u64,
 }
 
@@ -62,6 +64,7 @@ impl Partitions {
             if let Some(cached) = self.by_position.get_mut(&position) {
                 read.topic = cached.read.topic.clone();
                 cached.read = read;
+                self.active.insert(position);
             }
             return false;
         }
@@ -69,6 +72,7 @@ impl Partitions {
         let position = self.allocate_position();
         self.positions.entry(read.topic.clone()).or_default().insert(read.partition, position);
         self.by_position.insert(position, CachedPartition::new(read));
+        self.active.insert(position);
         true
     }
 
@@ -79,20 +83,31 @@ impl Partitions {
         };
         if let Some(position) = positions.remove(&partition) {
             self.by_position.remove(&position);
+            self.active.remove(&position);
         }
         if positions.is_empty() {
             self.positions.remove(topic);
         }
     }
 
-    /// All partitions, in order.
-    pub(super) fn reads(&self) -> Vec<Read> {
-        self.by_position.values().map(|cached| cached.read.clone()).collect()
+    /// The partitions that are not idle, in order, with their positions.
+    pub(super) fn active(&self) -> (Vec<u64>, Vec<Read>) {
+        self.active.iter().map(|position| (*position, self.by_position[position].read.clone())).unzip()
     }
 
-    /// Records that the response includes all of `data`, the results of `reads`.
-    pub(super) fn mark_sent(&mut self, reads: &[Read], data: &[PartitionData]) {
-        for (read, data) in reads.iter().zip(data) {
+    /// Returns the partition at a position if it was idle.
+    pub(super) fn activate(&mut self, position: u64) -> Option<Read> {
+        let cached = self.by_position.get(&position)?;
+        self.active.insert(position).then(|| cached.read.clone())
+    }
+
+    pub(super) fn activate_all(&mut self) {
+        self.active = self.by_position.keys().copied().collect();
+    }
+
+    /// Records that the response includes all of `results`.
+    pub(super) fn mark_sent(&mut self, results: &[ReadResult]) {
+        for ReadResult { read, data, .. } in results {
             let position = self.positions.get(&read.topic).and_then(|positions| positions.get(&read.partition));
             if let Some(cached) = position.and_then(|position| self.by_position.get_mut(position)) {
                 cached.update_response(data);
@@ -100,25 +115,17 @@ impl Partitions {
         }
     }
 
-    /// Returns the part of `data` that the response must include, and records it as sent.
-    /// Partitions with records move to the end. `data` has the results of `reads`, in the order of
-    /// [`Partitions::reads`].
-    pub(super) fn changed(&mut self, reads: Vec<Read>, data: Vec<PartitionData>) -> Vec<(Read, PartitionData)> {
-        let mut changed = Vec::new();
-        let mut positions_with_records = Vec::new();
-        for ((&position, cached), (read, data)) in self.by_position.iter_mut().zip(reads.into_iter().zip(data)) {
-            debug_assert_eq!((&cached.read.topic, cached.read.partition), (&read.topic, read.partition));
-            if cached.update_response(&data) {
-                if has_records(&data) {
-                    positions_with_records.push(position);
-                }
-                changed.push((read, data));
-            }
+    /// Records a result as sent, and returns whether the response must include it. A partition with
+    /// records moves to the end.
+    pub(super) fn update(&mut self, result: &ReadResult) -> bool {
+        let ReadResult { position, data, is_idle, .. } = result;
+        let has_changed = self.by_position.get_mut(position).is_some_and(|cached| cached.update_response(data));
+        if has_records(data) {
+            self.move_to_end(*position);
+        } else if *is_idle {
+            self.active.remove(position);
         }
-        for position in positions_with_records {
-            self.move_to_end(position);
-        }
-        changed
+        has_changed
     }
 
     fn move_to_end(&mut self, position: u64) {
@@ -130,6 +137,8 @@ impl Partitions {
             positions.insert(cached.read.partition, end);
         }
         self.by_position.insert(end, cached);
+        self.active.remove(&position);
+        self.active.insert(end);
     }
 
     fn allocate_position(&mut self) -> u64 {

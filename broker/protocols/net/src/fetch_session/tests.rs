@@ -6,7 +6,7 @@ use leat_protocol::messages::fetch::{
 };
 use leat_protocol::{Bytes, ErrorCode, Records, Str, Uuid};
 
-use super::{Context, SessionCache, TopicKey, failed};
+use super::{Context, ReadResult, SessionCache, TopicKey, failed};
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -205,6 +205,29 @@ fn partitions_whose_records_were_sent_go_last() {
         served.push(response_partitions(&context.respond(&mut cache, data, 0)));
     }
     assert_eq!(served, [["a0", "a1"], ["a2", "a3"], ["a0", "a1"], ["a2", "a3"]]);
+}
+
+#[test]
+fn idle_partitions_are_left_out_until_listed_or_activated_or_their_watcher_is_replaced() {
+    let mut cache = cache(10);
+    let id = open(&mut cache, &[("a", 0, 9), ("a", 1, 9), ("a", 2, 9)]);
+    let begin = |cache: &mut SessionCache, epoch, listed: &[_], watcher: u8| {
+        let mut context = cache.begin(&request(id, epoch, listed), 12, 0).unwrap();
+        context.watcher(cache, |existing| *existing == watcher, || watcher);
+        context
+    };
+    let numbers = |context: &Context| context.partitions().iter().map(|read| read.partition).collect::<Vec<_>>();
+    let mut first = begin(&mut cache, 1, &[], 0);
+    let to_idle = |(position, read)| ReadResult { position, read, data: data(9, 0), is_idle: true };
+    let results: Vec<_> = first.take_partitions().map(to_idle).collect();
+    let position = results[0].position;
+    first.respond_with(&mut cache, results, 0);
+    let second = begin(&mut cache, 2, &[("a", 2, 8)], 0);
+    assert_eq!(numbers(&second), [2]);
+    assert_eq!(second.activate(&mut cache, position).unwrap().unwrap().partition, 0);
+    assert_eq!(numbers(&begin(&mut cache, 3, &[], 0)), [0, 2], "nothing was sent, as under a quota");
+    assert!(second.activate(&mut cache, position).is_err());
+    assert_eq!(numbers(&begin(&mut cache, 4, &[], 1)), [0, 1, 2]);
 }
 
 #[test]
