@@ -1,13 +1,16 @@
-//! Broker behavior when it is out of file descriptors or its disk is slow.
+//! Broker behavior when it is out of file descriptors or request memory, or its disk is slow.
 
 use std::fs;
+use std::io::Write as _;
+use std::net::TcpStream;
 
 use leat_protocol::ErrorCode;
 use leat_protocol::messages::{FetchRequest, ProduceRequest};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use crate::harness::slow::SlowDisk;
-use crate::harness::{Partition, Process, batch, log_of, skip_unless_leat, wait_until};
+use crate::harness::{Cluster, Partition, Process, batch, log_of, skip_unless_leat, wait_until};
+use crate::http::{get, sample};
 
 /// Creating a segment is retried until it succeeds. Nothing is lost and no restart is needed.
 #[test]
@@ -69,4 +72,23 @@ fn slow_file_opens_block_only_their_readers() {
     let response = reader.connection.receive::<FetchRequest>(12);
     assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::NONE);
     process.kill();
+}
+
+#[test]
+fn vanished_senders_do_not_block_other_requests() {
+    if skip_unless_leat("vanished_senders_do_not_block_other_requests") {
+        return;
+    }
+    let cluster = Cluster::standalone().set(&["queued.max.request.bytes=20500000"]).start();
+    let mut partition = Partition::with_configs(cluster.target(1), "orders", &[]);
+    let _vanished = [(); 20].map(|()| {
+        let mut socket = TcpStream::connect(cluster.address(1)).unwrap();
+        socket.write_all(&[&1_000_000_u32.to_be_bytes()[..], &vec![0; 70_000]].concat()).unwrap();
+        socket
+    });
+    let http = cluster.http_address(1).parse().unwrap();
+    let used_bytes = || sample(&get(http, "/metrics").1, "leat_requests_in_flight_bytes").unwrap();
+    wait_until("they hold the budget", || used_bytes() >= 20e6);
+    assert_eq!(partition.append(batch(&[&"x".repeat(900_000)])), 0);
+    assert!((10e6..20e6).contains(&used_bytes()), "some are closed, and at least half may continue");
 }

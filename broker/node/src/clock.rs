@@ -1,25 +1,25 @@
 //! Clocks: the only place that reads the wall clock, and the coordinators' monotonic time.
+//!
+//! Other brokers' clocks are stored as *origins*: the time that they showed when [`up_ms`] was 0.
+//! An origin stays valid while its broker is down, and when the local wall clock jumps.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use leat_coordinator::Now;
 
-/// The clock skew beyond which this machine's clock is considered wrong.
-const SKEW_MS_MAX: u64 = 60 * 60 * 1000;
+/// Clocks that differ by more than this disagree.
+pub const SKEW_MS_MAX: u64 = 60_000;
 
-/// Offset added to the local clock if it disagrees with a majority of the brokers. With a wrong
-/// clock, retention would delete records on all brokers.
-static CORRECTION_MS: AtomicI64 = AtomicI64::new(0);
+const UNBOUNDED: [i64; 2] = [i64::MIN, i64::MAX];
+
+/// The latest [`PeerClocks::majority_range`].
+static MAJORITY_RANGE: [AtomicI64; 2] = [AtomicI64::new(UNBOUNDED[0]), AtomicI64::new(UNBOUNDED[1])];
 
 /// The origin of the coordinators' monotonic time.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
-
-/// The current time, as passed to coordinators.
-pub fn now() -> Now {
-    Now { monotonic_ms: up_ms(), wall_ms: now_ms() }
-}
 
 /// Monotonic time: milliseconds since an origin shared by all coordinators in the process.
 pub fn up_ms() -> u64 {
@@ -31,9 +31,13 @@ pub fn instant_at(up_ms: u64) -> Instant {
     *ORIGIN + Duration::from_millis(up_ms)
 }
 
-/// Milliseconds since the Unix epoch, as in Kafka's timestamps, corrected for skew.
+/// Milliseconds since the Unix epoch: by the local clock, unless most brokers disagree with it.
+/// Nothing may expire by this time, which can be unconfirmed: see `Peers::now`.
 pub fn now_ms() -> i64 {
-    local_ms().saturating_add(CORRECTION_MS.load(Ordering::Relaxed))
+    match MAJORITY_RANGE.each_ref().map(|origin| origin.load(Ordering::Relaxed)) {
+        UNBOUNDED => local_ms(),
+        origins => correct(local_ms(), up_ms(), origins),
+    }
 }
 
 /// Milliseconds since the Unix epoch by the local clock, without correction.
@@ -42,35 +46,52 @@ pub fn local_ms() -> i64 {
     i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Updates the correction, given how far each other broker's clock is ahead of the local one.
-pub(crate) fn update_correction(clock_offsets_ms: Vec<i64>) {
-    let correction = correction(clock_offsets_ms);
-    let previous_correction = CORRECTION_MS.swap(correction, Ordering::Relaxed);
-    if (correction == 0) != (previous_correction == 0) {
-        match correction {
-            0 => tracing::info!("this machine's clock is correct again"),
-            _ => tracing::error!(
-                seconds = correction / 1000,
-                "this machine's clock is wrong: most brokers are ahead by this much; using their time until \
-                 it is corrected"
-            ),
-        }
-    }
+/// Moves a time into the range between two clocks, if it is too far outside.
+fn correct(wall_ms: i64, up_ms: u64, origins: [i64; 2]) -> i64 {
+    let [low, high] = origins.map(|origin| origin.saturating_add_unsigned(up_ms));
+    let nearest = wall_ms.max(low).min(high);
+    if nearest.abs_diff(wall_ms) > SKEW_MS_MAX { nearest } else { wall_ms }
 }
 
-/// The median offset of all clocks, including the local one, if it exceeds the skew limit. With
-/// only one other clock, there is no way to tell which is wrong.
-fn correction(mut clock_offsets_ms: Vec<i64>) -> i64 {
-    if clock_offsets_ms.len() < 2 {
-        return 0;
+/// The clocks that other brokers have reported since this one started.
+#[derive(Debug, Default)]
+pub(crate) struct PeerClocks {
+    origins: BTreeMap<i32, i64>,
+    sorted_origins: Vec<i64>,
+}
+
+impl PeerClocks {
+    /// Records the current time of a node's clock, or forgets the clock.
+    pub(crate) fn set(&mut self, node: i32, wall_ms: Option<i64>) {
+        match wall_ms {
+            Some(wall_ms) => self.origins.insert(node, wall_ms.saturating_sub_unsigned(up_ms())),
+            None => self.origins.remove(&node),
+        };
+        self.sorted_origins = self.origins.values().copied().collect();
+        self.sorted_origins.sort_unstable();
+        for (shared, origin) in MAJORITY_RANGE.iter().zip(self.majority_range()) {
+            shared.store(origin, Ordering::Relaxed);
+        }
     }
-    clock_offsets_ms.push(0);
-    clock_offsets_ms.sort_unstable();
-    // With an even number of clocks, use the middle value closer to the local clock.
-    let (low, high) =
-        (clock_offsets_ms[(clock_offsets_ms.len() - 1) / 2], clock_offsets_ms[clock_offsets_ms.len() / 2]);
-    let median = if low.unsigned_abs() < high.unsigned_abs() { low } else { high };
-    if median.unsigned_abs() > SKEW_MS_MAX { median } else { 0 }
+
+    /// The lowest and the highest origin, after `skipped` at each end.
+    fn range(&self, skipped: usize) -> [i64; 2] {
+        [skipped, self.sorted_origins.len() - 1 - skipped].map(|index| self.sorted_origins[index])
+    }
+
+    /// A local clock outside this range is outvoted by more than half of all clocks.
+    fn majority_range(&self) -> [i64; 2] {
+        self.sorted_origins.len().checked_sub(2).map_or(UNBOUNDED, |surplus| self.range(surplus / 2))
+    }
+
+    /// The median of all clocks. An even number has two medians, and if they disagree, either may
+    /// be right. `None` if no other clock is known.
+    pub(crate) fn median(&self, local_ms: i64, up_ms: u64) -> Option<Now> {
+        let far = correct(local_ms, up_ms, self.range(self.sorted_origins.len().checked_sub(1)? / 2));
+        let near = correct(local_ms, up_ms, self.majority_range());
+        let far = if far.abs_diff(near) > SKEW_MS_MAX { far } else { near };
+        Some(Now { monotonic_ms: up_ms, wall_ms: near.max(far), uncertainty_ms: near.abs_diff(far) })
+    }
 }
 
 #[cfg(test)]
@@ -78,19 +99,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clock_is_corrected_if_the_majority_disagrees() {
-        const YEAR: i64 = 365 * 24 * 60 * 60 * 1000;
-        for (ahead, expected) in [
-            (vec![], 0),
-            (vec![YEAR], 0),
-            (vec![0, YEAR], 0),
-            (vec![-YEAR, 3], 0),
-            (vec![-YEAR, -YEAR + 5], -YEAR + 5),
-            (vec![YEAR, YEAR - 7, 0], 0),
-            (vec![YEAR, YEAR - 7, YEAR], YEAR - 7),
-            (vec![60_000, 70_000], 0),
+    fn a_majority_decides_the_time_and_a_tie_leaves_a_range() {
+        for (local, others, expected) in [
+            (500, vec![], None),
+            (500, vec![530], Some([500, 500])),
+            (900, vec![500], Some([500, 900])),
+            (100, vec![500], Some([100, 500])),
+            (500, vec![501, 900], Some([500, 500])),
+            (900, vec![500, 501], Some([501, 501])),
+            (100, vec![500, 501, 502], Some([500, 500])),
+            (500, vec![100, 501, 502], Some([500, 500])),
+            (900, vec![500, 500, 900], Some([500, 900])),
+            (900, vec![500, 500, 500, 900], Some([500, 500])),
         ] {
-            assert_eq!(correction(ahead.clone()), expected, "{ahead:?}");
+            let sorted_origins = others.iter().map(|seconds| seconds * 1000 - 7).collect();
+            let now = PeerClocks { sorted_origins, ..PeerClocks::default() }.median(local * 1000, 7);
+            assert_eq!(now.map(|now| [now.earliest_ms() / 1000, now.wall_ms / 1000]), expected, "{local} {others:?}");
         }
     }
 }

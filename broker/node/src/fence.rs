@@ -26,6 +26,7 @@ pub struct Fence {
     pub(crate) needs_restart: AtomicBool,
     /// The start of the first disk probe since the last one that succeeded.
     probing_since: Mutex<Option<Instant>>,
+    probe_duration: Mutex<Option<Duration>>,
 }
 
 impl Fence {
@@ -44,12 +45,19 @@ impl Fence {
         &self,
         write: impl FnOnce() -> Result<(), leat_storage::Error>,
     ) -> Result<(), leat_storage::Error> {
-        self.probing_since.lock().get_or_insert_with(Instant::now);
+        let started_at = Instant::now();
+        self.probing_since.lock().get_or_insert(started_at);
         let result = write();
+        *self.probe_duration.lock() = Some(started_at.elapsed());
         if result.as_ref().err().is_none_or(|error| error.is_retryable()) {
             *self.probing_since.lock() = None;
         }
         result
+    }
+
+    /// How long the last disk probe took.
+    pub(crate) fn probe_duration(&self) -> Option<Duration> {
+        *self.probe_duration.lock()
     }
 
     /// Whether disk probes have been hanging or failing for longer than `timeout`.

@@ -8,12 +8,6 @@ use leat_config::Config;
 
 use super::cgroup;
 
-/// Memory limit for in-flight requests across all connections; see [`leat_net::Budget`].
-const IN_FLIGHT_REQUEST_BYTES_MAX: u64 = 48 << 20;
-
-/// The same with little memory: twice what one connection can use by default.
-const IN_FLIGHT_REQUEST_BYTES_MIN: u64 = 16 << 20;
-
 /// The sizes that the configuration does not hold.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sizing {
@@ -38,7 +32,7 @@ impl Sizing {
         // The thread pools use the same number.
         let cpus = thread::available_parallelism().map_or(1, NonZero::get);
         let shard_count = if config.leat_shards == 0 { cpus } else { config.leat_shards as usize };
-        let request_bytes = config.memory_budget(IN_FLIGHT_REQUEST_BYTES_MAX).max(IN_FLIGHT_REQUEST_BYTES_MIN);
+        let request_bytes = config.request_budget(leat_sql_runtime::account::machine_bytes());
         tracing::info!(
             cpus,
             shards = shard_count,

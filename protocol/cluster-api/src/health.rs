@@ -82,6 +82,8 @@ pub enum ProblemKind {
     PendingConnectorCleanup,
     PausedConnectors,
     RejectedConnectorRecords,
+    WrongClock,
+    SlowDisk,
     #[default]
     /// A value of a later release.
     #[serde(other)]

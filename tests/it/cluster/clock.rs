@@ -1,9 +1,13 @@
 //! A machine whose clock is wrong by a year.
 
+use leat_client::cluster_api::ProblemKind;
 use leat_client::{Consumer, NewTopic, Producer, ProducerRecord, TopicPartition};
 
+use super::health::{problems, wait_for_problems};
 use super::{admin, elect_preferred, wait_in_sync};
-use crate::harness::{Cluster, build_shim, skip_unless_leat, wait_until_async};
+use crate::harness::{
+    Cluster, CommandOutput, build_shim, leat_command, skip_unless_leat, wait_until, wait_until_async,
+};
 
 /// An `LD_PRELOAD` shim that moves the wall clock one year ahead.
 const CLOCK_SHIM_SOURCE: &str = "
@@ -17,6 +21,13 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
     return done;
 }
 ";
+
+fn restart_a_year_ahead(cluster: &mut Cluster) {
+    cluster.terminate(1);
+    let directory = tempfile::tempdir().unwrap();
+    cluster.launch_command(1, cluster.command(1).env("LD_PRELOAD", build_shim(directory.path(), CLOCK_SHIM_SOURCE)));
+    cluster.wait_until_serving();
+}
 
 async fn log_start_offset(consumer: &Consumer, topic: &str) -> i64 {
     let partition = TopicPartition::new(topic, 0);
@@ -42,20 +53,52 @@ async fn a_leader_whose_clock_is_a_year_ahead_deletes_nothing_early() {
         producer.send(record).await.expect("buffer space").await.expect("an offset").offset
     };
     assert_eq!(send("week").await, 0);
+    let consumer = Consumer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a consumer");
+    let expect_exact_retention = async |cluster: &Cluster| {
+        for topic in ["week", "second"] {
+            elect_preferred(cluster, topic, 1).await;
+        }
+        let last_offset = send("second").await;
+        wait_until_async("retention applies", async || log_start_offset(&consumer, "second").await > last_offset).await;
+        assert_eq!(log_start_offset(&consumer, "week").await, 0);
+        wait_until("health names the broker", || {
+            problems(cluster, 2).iter().any(|it| it.kind == ProblemKind::WrongClock && it.broker == Some(1))
+        });
+    };
 
-    cluster.terminate(1);
-    let directory = tempfile::tempdir().unwrap();
-    cluster.launch_command(1, cluster.command(1).env("LD_PRELOAD", build_shim(directory.path(), CLOCK_SHIM_SOURCE)));
-    cluster.wait_until_serving();
+    restart_a_year_ahead(&mut cluster);
     for topic in ["week", "second"] {
         wait_in_sync(&cluster.bootstrap(), topic, 0).await;
-        elect_preferred(&cluster, topic, 1).await;
     }
-    // The leader deletes the expired records and no others.
-    let last_offset = send("second").await;
-    let consumer = Consumer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a consumer");
-    wait_until_async("retention applies", async || log_start_offset(&consumer, "second").await > last_offset).await;
-    assert_eq!(log_start_offset(&consumer, "week").await, 0);
+    cluster.terminate(3);
+    expect_exact_retention(&cluster).await;
+    // Now it knows only one other clock.
+    restart_a_year_ahead(&mut cluster);
+    expect_exact_retention(&cluster).await;
     consumer.close().await;
     producer.close().await;
+}
+
+#[test]
+fn a_pipeline_whose_clock_is_in_the_future_is_stalled() {
+    if skip_unless_leat("a_pipeline_whose_clock_is_in_the_future_is_stalled") {
+        return;
+    }
+    let sql = |cluster: &Cluster, text: &str| {
+        let output =
+            leat_command().args(["sql", "--http", &cluster.http_address(1), "-o", "json", "-e", text]).output();
+        CommandOutput::from(output.unwrap()).ok()
+    };
+    let mut cluster = Cluster::standalone().start();
+    restart_a_year_ahead(&mut cluster);
+    let script = "CREATE STREAM hits (page STRING) WITH (kafka_topic='hits', value_format='JSON', partitions=1);
+        CREATE TABLE recent AS
+            SELECT page, COUNT(*) AS n FROM hits WHERE ROWTIME > NOW() - INTERVAL '1' HOUR GROUP BY page;
+        INSERT INTO hits VALUES ('home');";
+    sql(&cluster, script);
+    wait_until("the row is counted", || sql(&cluster, "SELECT page FROM recent").contains("home"));
+    cluster.terminate(1);
+    cluster.restart(1);
+    wait_for_problems(&cluster, 1, &[ProblemKind::StoppedPipelines]);
+    wait_until("the reason is shown", || sql(&cluster, "SHOW PIPELINES").contains("in the future"));
 }

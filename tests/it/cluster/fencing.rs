@@ -316,3 +316,22 @@ async fn a_broker_whose_large_packets_are_lost_stops_leading() {
     cluster.net().restore();
     wait_for_problems(&cluster, 3, &[]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs strace and permission to trace"]
+async fn leadership_leaves_a_slow_disk_and_returns() {
+    if skip_unless_leat("leadership_leaves_a_slow_disk_and_returns") {
+        return;
+    }
+    let cluster = Cluster::builder(3).timeouts(2_000, 3_000).set(&["auto.leader.rebalance.enable=true"]).start();
+    create_led_by_first(&cluster, "idle", &[3, 1, 2]).await;
+    let hysteresis = || tokio::time::sleep(std::time::Duration::from_secs(30));
+    let slow_disk = cluster.slow_disk(3, 1100);
+    hysteresis().await;
+    assert_eq!(wait_for_problems(&cluster, 1, &[ProblemKind::SlowDisk])[0].broker, Some(3));
+    leader(&cluster.address(1), "idle", 0, Some(3)).await;
+    drop(slow_disk);
+    hysteresis().await;
+    wait_for_problems(&cluster, 1, &[]);
+    super::wait_for_leader(&cluster.address(1), "idle", 0, 3).await;
+}

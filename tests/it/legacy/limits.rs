@@ -117,7 +117,7 @@ fn only_converted_records_are_counted_as_conversions() {
 
 #[test]
 fn consumers_that_do_not_read_hold_bounded_memory_and_block_no_other_client() {
-    let fixture = Fixture::start(&[]);
+    let fixture = Fixture::start(&[("queued.max.request.bytes", "50331648")]);
     let mut partition = fixture.partition(&[]);
     for _ in 0..2 {
         partition.append(batch(&[&"x".repeat(1_000_000)]));

@@ -38,9 +38,6 @@ pub async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
             continue;
         }
         checked_at = Instant::now();
-        if !server.peers.is_clock_verified() {
-            continue;
-        }
         let mut held = Vec::new();
         for partition in server.partitions.all() {
             if check(&server, &partition, checked_at).await {
@@ -83,11 +80,11 @@ async fn expired_end_offset(server: &Arc<Server>, partition: &Arc<Partition>) ->
     let high_watermark = partition.high_watermark();
     let pipeline_results_end = server.shard(partition).pipeline_results_end(partition).await?;
     let (reply, new_start) = oneshot::channel();
-    let checked_partition = partition.clone();
+    let (checked_partition, expiry_ms) = (partition.clone(), server.peers.now().earliest_ms());
     server.pool.spawn(move || {
         // This may have to open every segment.
         let (ms, bytes) = (config.retention_ms, config.retention_bytes);
-        let start = reader.retention_start_with_results(now_ms(), ms, bytes, high_watermark, pipeline_results_end);
+        let start = reader.retention_start_with_results(expiry_ms, ms, bytes, high_watermark, pipeline_results_end);
         if let (Ok(None), Some(retention_ms)) = (&start, config.retention_ms) {
             warn_if_future_timestamp(&checked_partition, &reader, retention_ms);
         }
@@ -117,8 +114,9 @@ async fn trim_metadata(server: &Server) {
     let metadata = &server.metadata;
     let Some(reader) = metadata.reader().filter(|_| metadata.is_ready_leader()) else { return };
     let retention_ms = u64::try_from(server.config().metadata_max_retention_ms).ok();
+    let expiry_ms = server.peers.now().earliest_ms();
     if let Ok(Some(offset)) =
-        reader.retention_start(now_ms(), retention_ms, Some(METADATA_RETENTION_BYTES), metadata.high_watermark())
+        reader.retention_start(expiry_ms, retention_ms, Some(METADATA_RETENTION_BYTES), metadata.high_watermark())
         && offset > metadata.log_start()
     {
         server.shard(metadata).trim(metadata, offset).await;

@@ -1,5 +1,5 @@
-//! Monitors the broker's threads, disk and certificates. If a shard's thread exits, the broker
-//! fails. If a shard hangs or the disk is full, the broker must give up all leadership.
+//! Monitors the broker's threads, disk, clock and certificates. If a shard's thread exits, the
+//! broker fails. If a shard hangs or the disk is full, the broker must give up all leadership.
 
 use std::io;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ pub fn start(
 ) -> io::Result<JoinHandle<()>> {
     let (server, requests) = (server.clone(), requests.clone());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-    let fence_server = server.clone();
+    let checked_server = server.clone();
     let monitor = async move {
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -107,7 +107,9 @@ pub fn start(
         runtime.block_on(async {
             tokio::select! {
                 () = monitor => {}
-                () = fence_server.maintain_fence(), if fence_server.peers.is_clustered() => {}
+                () = checked_server.monitor_clock() => {}
+                () = checked_server.monitor_disk_speed() => {}
+                () = checked_server.maintain_fence(), if checked_server.peers.is_clustered() => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });

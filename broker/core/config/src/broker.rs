@@ -356,6 +356,9 @@ broker_keys! {
     producer_id_expiration_ms: u64 = "producer.id.expiration.ms", int(1), Ms, Some("86400000"), Dynamic,
         "How long the broker remembers an idempotent producer that sends nothing, measured by the log's own timestamps.",
         "As Kafka: a day.";
+    queued_max_request_bytes: i64 = "queued.max.request.bytes", long(i64::MIN), Bytes, Some("-1"), Start,
+        "The memory for requests in flight on all connections, at least 16 MiB. If not positive, it is 48 MiB at 2 GiB of memory, plus a 16th of any further memory, up to 1 GiB.",
+        "Unlike in Kafka, the default is bounded, so that clients cannot exhaust the memory.";
     socket_request_max_bytes: u32 = "socket.request.max.bytes", int(1), Bytes, Some("104857600"), Start,
         "The largest request; a larger one closes its connection.",
         "As Kafka: 100 MiB.";
@@ -704,10 +707,10 @@ broker_keys! {
     leat_checkpoint_interval_bytes: u64 = "leat.checkpoint.interval.bytes", long(65_536), Bytes, Some("67108864"), Start,
         "Bytes of a partition's log after which its state is checkpointed. After a crash, the log after the last checkpoint is scanned.",
         "64 MiB is scanned in tens of milliseconds, and a checkpoint is a few hundred bytes.";
-    leat_open_segments: usize = "leat.open.segments", Kind::Int(16, 1_000_000), None, Some("2000"), Start,
+    leat_open_segments: usize = "leat.open.segments", Kind::Int(16, 1_000_000), None, Some("16384"), Start,
         "The maximum number of segments whose files and indexes are open at once. Beyond it, the least \
-         recently used one is closed.",
-        "With four files and three mappings each, this stays far below the kernel's limits of both.";
+         recently used one is closed. An eighth of the limit on open files applies if that is lower, and never more than the default.",
+        "The file limit decides; with three mappings each, this stays below the kernel's limit on mappings.";
     leat_postgres_listen: Vec<SocketAddr> = "leat.postgres.listen", Kind::List, None, Some(""), Start,
         "The address on which the broker serves SQL over PostgreSQL's protocol: ADDRESS:PORT. Port 0 picks a free \
          port. It has the users, certificates and ACLs of the listeners.",

@@ -160,7 +160,6 @@ pub(super) const IGNORED_KAFKA_KEYS: &[Key] = &[
     define("process.roles", Kind::Choices(&["broker", "controller"]), Some("broker,controller")),
     define("producer.id.expiration.check.interval.ms", int(1), Some("600000")),
     define("producer.purgatory.purge.interval.requests", INT, Some("1000")),
-    define("queued.max.request.bytes", LONG, Some("-1")),
     define("queued.max.requests", int(1), Some("500")),
     define("quota.window.num", int(1), Some("11")),
     define("quota.window.size.seconds", int(1), Some("1")),

@@ -1,4 +1,4 @@
-//! `leat.memory.bytes`: lowers the defaults of the memory budgets to fit a small broker.
+//! `leat.memory.bytes`: fits the defaults of the memory budgets to the broker's memory.
 //!
 //! It never changes a value that is set, nor a limit at which work is rejected
 //! (`leat.pipeline.state.bytes`, `leat.groups.bytes.max`) or that has to be the same on all brokers
@@ -17,7 +17,23 @@ const AMPLE_MEMORY_BYTES: u64 = 2 << 30;
 /// Budgets shrink no further than for this much memory.
 const MEMORY_BYTES_MIN: u64 = 128 << 20;
 
+/// The budget of requests in flight with ample memory.
+const REQUEST_BYTES: u64 = 48 << 20;
+
+/// Twice what one connection can use by default.
+const REQUEST_BYTES_MIN: u64 = 16 << 20;
+const DEFAULT_REQUEST_BYTES_MAX: u64 = 1 << 30;
+
 impl Config {
+    /// The memory for the requests in flight on all connections. `machine_bytes` applies if
+    /// `leat.memory.bytes` is 0.
+    pub fn request_budget(&self, machine_bytes: u64) -> u64 {
+        let memory_bytes = if self.leat_memory_bytes == 0 { machine_bytes } else { self.leat_memory_bytes };
+        let default = self.memory_budget(REQUEST_BYTES) + memory_bytes.saturating_sub(AMPLE_MEMORY_BYTES) / 16;
+        let configured = u64::try_from(self.queued_max_request_bytes).ok().filter(|bytes| *bytes > 0);
+        configured.unwrap_or(default.min(DEFAULT_REQUEST_BYTES_MAX)).max(REQUEST_BYTES_MIN)
+    }
+
     /// Scales a budget that is meant for ample memory to `leat.memory.bytes`.
     pub fn memory_budget(&self, full_bytes: u64) -> u64 {
         if self.leat_memory_bytes == 0 {
@@ -97,6 +113,13 @@ mod tests {
         assert_eq!(mebibytes(&fitted(&[], Some(16 << 20))), [16, 256, 8, 4]);
         assert_eq!(mebibytes(&fitted(&[(KEY, "1073741824")], Some(512 << 20))), [128, 256, 64, 32]);
         assert!(Config::load(None, [], &[(KEY.to_owned(), "512".to_owned())]).is_err());
+    }
+
+    #[test]
+    fn the_request_budget_follows_the_memory_unless_it_is_set() {
+        let limits = [Some(128 << 20), Some(2 << 30), None, Some(64 << 30)];
+        assert_eq!(limits.map(|limit| fitted(&[], limit).request_budget(4 << 30) >> 20), [16, 48, 176, 1024]);
+        assert_eq!(fitted(&[("queued.max.request.bytes", "20000000")], None).request_budget(4 << 30), 20_000_000);
     }
 
     #[test]

@@ -27,6 +27,15 @@ pub struct Now {
     pub monotonic_ms: u64,
     /// Milliseconds since 1970, for timestamps in the log.
     pub wall_ms: i64,
+    /// How far `wall_ms` may be ahead, while the brokers' clocks do not confirm it.
+    pub uncertainty_ms: u64,
+}
+
+impl Now {
+    /// The time that has certainly been reached, by which data expires.
+    pub fn earliest_ms(self) -> i64 {
+        self.wall_ms.saturating_sub_unsigned(self.uncertainty_ms)
+    }
 }
 
 /// Records to append. `completion` is passed back to the state machine once they are committed.

@@ -12,7 +12,9 @@
 //!   snapshot, quorum, waiting, shards
 //! ```
 
+mod clock_skew;
 mod commit;
+mod disk_speed;
 mod fencing;
 mod internal;
 mod machine;

@@ -189,7 +189,7 @@ impl<M: StateMachine> Actor<M> {
         while progress.next_offset < until {
             let Some(reader) = self.partition.reader() else { break };
             let (reply, replayed) = oneshot::channel();
-            let now = clock::now();
+            let now = self.server.peers.now();
             self.server.pool.spawn(move || {
                 // The actor may have stopped.
                 let _ = reply.send(replay(progress, &reader, until, now));
@@ -204,7 +204,7 @@ impl<M: StateMachine> Actor<M> {
         }
         progress.advance_epoch(self.partition.leader_epoch());
         let mut machine = progress.machine;
-        machine.start(clock::now());
+        machine.start(self.server.peers.now());
         if records > 0 {
             let took_ms = started.elapsed().as_millis();
             tracing::info!(partition = %self.partition.dir_name(), records, until, took_ms, "loaded a coordinator");
@@ -243,7 +243,7 @@ impl<M: StateMachine> Actor<M> {
         let timer = sleep(Duration::ZERO);
         tokio::pin!(timer);
         loop {
-            let now = clock::now();
+            let now = self.server.peers.now();
             if !partition.is_local_leader() || partition.leader_epoch() != epoch {
                 requests.drain(..).for_each(|request| M::reject(request, ErrorCode::NOT_COORDINATOR));
                 return ExitReason::WriteLost;
@@ -272,7 +272,7 @@ impl<M: StateMachine> Actor<M> {
                         // `Duplicate` means that a transaction marker has already been written.
                         Ok(ProposalOutcome::Appended { .. } | ProposalOutcome::Duplicate { .. }) => {
                             for completions in batch.completions {
-                                machine.on_committed(completions, clock::now(), &mut writes);
+                                machine.on_committed(completions, self.server.peers.now(), &mut writes);
                             }
                         }
                         Ok(ProposalOutcome::Rejected(code, _)) if batch.is_transactional => {
@@ -299,7 +299,7 @@ impl<M: StateMachine> Actor<M> {
             return;
         }
         let mut builder = new_batch();
-        let mut completions = Vec::new();
+        let (mut completions, timestamp_ms) = (Vec::new(), self.server.peers.now().wall_ms);
         for write in writes.drain(..) {
             if let Some(transaction) = write.transaction {
                 // A transactional write needs a separate batch, because it carries a different
@@ -321,7 +321,7 @@ impl<M: StateMachine> Actor<M> {
                     let full_batch = std::mem::replace(&mut builder, new_batch());
                     in_flight.push_back(self.propose(full_batch.finish(), std::mem::take(&mut completions), None));
                 }
-                builder.push(now_ms(), Some(&key), value.as_deref(), &[]);
+                builder.push(timestamp_ms, Some(&key), value.as_deref(), &[]);
             }
             completions.push(write.completion);
         }

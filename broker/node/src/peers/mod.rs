@@ -42,6 +42,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use leat_coordinator::Now;
 use leat_metadata::record::BrokerMode;
 use leat_metadata::{ApiError, Image};
 use leat_protocol::ErrorCode;
@@ -68,12 +69,20 @@ pub use self::wire::{
 
 use self::handshake::PeerConnection;
 use self::wire::{Ping, Purpose, Reply};
-use crate::clock;
+use crate::clock::{self, PeerClocks};
 use crate::fence::{Fence, FenceReason};
 
 /// The live nodes, each with its incarnation: a random id of its current process. A restarted
 /// process inherits no leadership from its predecessor.
 pub type LiveNodes = BTreeMap<i32, u64>;
+
+/// The speed of a node's disk.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DiskSpeed {
+    pub(crate) sync_ms: u64,
+    /// It has long been much slower than the other nodes' disks, so the node should not lead.
+    pub(crate) is_outlier: bool,
+}
 
 /// The outcome of an append by the broker itself.
 #[derive(Debug, PartialEq, Eq)]
@@ -116,9 +125,9 @@ pub struct Peers {
     stopping_nodes: Mutex<HashSet<i32>>,
     /// Makes every control connection send a heartbeat at once.
     heartbeat_trigger: watch::Sender<()>,
-    /// How far each node's clock is ahead of this one's, in milliseconds; `None` if the node's
-    /// release does not report it.
-    clock_offsets: Mutex<BTreeMap<i32, Option<i64>>>,
+    clocks: Mutex<PeerClocks>,
+    /// The speed of each node's disk, according to its last report.
+    disk_speeds: Mutex<BTreeMap<i32, Option<DiskSpeed>>>,
     pub fence: Fence,
     pub leader_cache: LeaderCache,
     pub source_watermarks: SourceWatermarks,
@@ -134,9 +143,6 @@ pub struct Peers {
     /// Set before the fatal error of a diverged metadata log, which another start resolves.
     pub has_metadata_diverged: AtomicBool,
 }
-
-/// How long to wait for the other nodes to report their clocks.
-const CLOCK_REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long to wait for another node's response.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -187,7 +193,8 @@ impl Peers {
             broker_modes: ArcSwap::default(),
             stopping_nodes: Mutex::default(),
             heartbeat_trigger: watch::Sender::new(()),
-            clock_offsets: Mutex::default(),
+            clocks: Mutex::default(),
+            disk_speeds: Mutex::default(),
             fence: Fence::default(),
             leader_cache: LeaderCache::default(),
             source_watermarks: SourceWatermarks::default(),
@@ -217,6 +224,7 @@ impl Peers {
 
     /// Forgets a node that was removed from the cluster.
     pub fn forget(&self, node: i32) {
+        self.clocks.lock().set(node, None);
         if self.addresses.lock().remove(node) {
             self.addresses_changed.notify_one();
         }
@@ -302,6 +310,15 @@ impl Peers {
         self.disk_headrooms.lock().insert(node, bytes);
     }
 
+    /// `None` if the node's release does not report it.
+    pub(crate) fn disk_speed(&self, node: i32) -> Option<DiskSpeed> {
+        self.disk_speeds.lock().get(&node).copied().flatten()
+    }
+
+    pub(crate) fn set_disk_speed(&self, node: i32, speed: Option<DiskSpeed>) {
+        self.disk_speeds.lock().insert(node, speed);
+    }
+
     /// Whether a node is eligible to lead a group: its disk accepts writes and its log of the group
     /// is intact.
     pub(crate) fn can_lead(&self, node: i32, group: GroupId) -> bool {
@@ -347,16 +364,16 @@ impl Peers {
     pub(crate) fn leader_rank(&self, node: i32) -> u8 {
         let has_failed_disk = node == self.local.node_id && self.fence.reason() == Some(FenceReason::DiskFailed);
         if self.is_stopping(node) || has_failed_disk {
-            return 3;
+            return 4;
         }
         match self.broker_modes.load().get(&node) {
-            None | Some(BrokerMode::Active) => 0,
-            Some(BrokerMode::Decommissioning) => 1,
-            Some(BrokerMode::Maintenance) => 2,
+            None | Some(BrokerMode::Active) => self.disk_speed(node).is_some_and(|speed| speed.is_outlier).into(),
+            Some(BrokerMode::Decommissioning) => 2,
+            Some(BrokerMode::Maintenance) => 3,
         }
     }
 
-    /// Whether a node is not in maintenance, being decommissioned or shutting down.
+    /// Whether a node is not in maintenance, being decommissioned, shutting down or on a slow disk.
     pub(crate) fn is_active(&self, node: i32) -> bool {
         self.leader_rank(node) == 0
     }
@@ -427,19 +444,18 @@ impl Peers {
             self.set_disk_stalled(node);
         }
         self.corrupt_logs.lock().insert(node, ping.corrupt_groups.into_iter().map(GroupId::from).collect());
-        let mut clock_offsets = self.clock_offsets.lock();
-        clock_offsets
-            .insert(node, (ping.wall_clock_ms > 0).then(|| ping.wall_clock_ms.saturating_sub(clock::local_ms())));
-        let alive = self.alive();
-        let ahead = clock_offsets.iter().filter(|(node, _)| alive.contains_key(node)).filter_map(|(_, ahead)| *ahead);
-        clock::update_correction(ahead.collect());
+        self.clocks.lock().set(node, Some(ping.wall_clock_ms).filter(|ms| *ms > 0));
     }
 
-    /// Whether enough nodes have reported their clocks to validate the local one. Stops waiting for
-    /// down nodes after `CLOCK_REPORT_TIMEOUT`.
-    pub fn is_clock_verified(&self) -> bool {
-        self.started_at.elapsed() > CLOCK_REPORT_TIMEOUT
-            || self.clock_offsets.lock().len() >= self.other_nodes().len().min(2)
+    /// The time as far as the brokers' clocks agree on it. Whatever is deleted for its age must
+    /// expire by [`Now::earliest_ms`], which no single clock can advance.
+    pub fn now(&self) -> Now {
+        let (wall_ms, monotonic_ms) = (clock::local_ms(), clock::up_ms());
+        let median = self.clocks.lock().median(wall_ms, monotonic_ms);
+        median.unwrap_or_else(|| {
+            let uncertainty_ms = if self.other_nodes().is_empty() { 0 } else { u64::MAX };
+            Now { monotonic_ms, wall_ms, uncertainty_ms }
+        })
     }
 
     /// Reports a fatal error, which stops the broker.

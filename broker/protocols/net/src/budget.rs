@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// A limit on the total bytes of the requests in flight, and how much of it is in use.
 #[derive(Debug)]
@@ -12,6 +12,23 @@ pub struct Budget {
     used_bytes: AtomicUsize,
     limit_bytes: usize,
     freed: Notify,
+    waiter_count: watch::Sender<usize>,
+}
+
+/// Counts a caller as waiting, until it is dropped.
+struct Waiter<'a>(&'a watch::Sender<usize>);
+
+impl<'a> Waiter<'a> {
+    fn new(count: &'a watch::Sender<usize>) -> Waiter<'a> {
+        count.send_modify(|count| *count += 1);
+        Waiter(count)
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(|count| *count -= 1);
+    }
 }
 
 /// A share of the budget, released on drop.
@@ -23,7 +40,12 @@ pub struct Permit {
 
 impl Budget {
     pub fn new(limit_bytes: usize) -> Arc<Budget> {
-        Arc::new(Budget { used_bytes: AtomicUsize::new(0), limit_bytes, freed: Notify::new() })
+        Arc::new(Budget {
+            used_bytes: AtomicUsize::new(0),
+            limit_bytes,
+            freed: Notify::new(),
+            waiter_count: watch::Sender::new(0),
+        })
     }
 
     /// Bytes in flight now.
@@ -34,6 +56,7 @@ impl Budget {
     /// Waits until `bytes` fit into the budget, and reserves them. A request above the whole limit
     /// is admitted if nothing else is in flight.
     pub async fn acquire(self: &Arc<Self>, bytes: usize) -> Permit {
+        let mut waiter = None;
         loop {
             let freed = self.freed.notified();
             tokio::pin!(freed);
@@ -41,8 +64,15 @@ impl Budget {
             if let Some(permit) = self.try_acquire(bytes) {
                 return permit;
             }
+            waiter.get_or_insert_with(|| Waiter::new(&self.waiter_count));
             freed.await;
         }
+    }
+
+    /// Completes once a caller is waiting for memory.
+    pub(crate) async fn exhausted(&self) {
+        // This cannot fail, because `self` holds the sender.
+        let _ = self.waiter_count.subscribe().wait_for(|count| *count > 0).await;
     }
 
     pub fn try_acquire(self: &Arc<Self>, bytes: usize) -> Option<Permit> {

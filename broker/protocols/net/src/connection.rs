@@ -49,6 +49,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// another conversion needs the memory. The client reconnects and fetches the same records again.
 const CONVERSION_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A request is slow if it is still incomplete this long after its memory was reserved.
+const SLOW_REQUEST_MIN: Duration = Duration::from_secs(2);
+
 /// After a TLS alert, input is discarded until the client closes the connection, or up to these
 /// limits.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -72,6 +75,9 @@ struct Connection<S> {
     frames: VecDeque<BytesMut>,
     /// The share of the memory budget that is reserved for the frame that is read or started next.
     permit: Option<Permit>,
+    permit_acquired_at: Instant,
+    /// The same bytes in [`Requests::slow_share`], if the frame is slow and others have waited.
+    slow_permit: Option<Permit>,
     /// Requests that wait for their responses.
     in_flight: VecDeque<InFlightRequest>,
     bytes_in_flight: usize,
@@ -102,6 +108,8 @@ pub async fn serve<S: Service>(
         reader: FrameReader::new(limits.frame_bytes_max),
         frames: VecDeque::new(),
         permit: None,
+        permit_acquired_at: Instant::now(),
+        slow_permit: None,
         in_flight: VecDeque::new(),
         bytes_in_flight: 0,
         outbox: Outbox::default(),
@@ -179,6 +187,7 @@ impl<S: Service> Connection<S> {
                 && permit_bytes.is_none()
                 && !self.is_full();
             let stalled_since = self.outbox.conversion_stalled_since();
+            let may_be_slow = should_read && self.permit.is_some() && self.slow_permit.is_none();
             // The clock is read once per iteration.
             let mut now = None;
             tokio::select! {
@@ -212,7 +221,15 @@ impl<S: Service> Connection<S> {
                         self.read()?;
                     }
                 }
-                permit = self.budget.acquire(permit_bytes.unwrap_or(0)), if permit_bytes.is_some() => self.permit = Some(permit),
+                permit = self.budget.acquire(permit_bytes.unwrap_or(0)), if permit_bytes.is_some() => {
+                    (self.permit, self.permit_acquired_at) = (Some(permit), *now.insert(Instant::now()));
+                }
+                () = blocks_requests(&self.budget, self.permit_acquired_at), if may_be_slow => {
+                    let bytes = self.reader.incomplete_frame().map_or(0, |(size, _)| size.min(CHARGE_BYTES_MAX));
+                    let permit = self.service.requests().slow_share.try_acquire(bytes);
+                    self.slow_permit = Some(permit.ok_or(CloseReason::SlowRequest)?);
+                    continue;
+                }
                 () = tokio::time::sleep_until(muted_until.unwrap_or(deadline)), if muted_until.is_some() => {}
                 () = blocks_conversions(self.service.requests(), stalled_since), if stalled_since.is_some() => {
                     return Err(CloseReason::ConversionUnread(CONVERSION_STALL_TIMEOUT));
@@ -310,6 +327,7 @@ impl<S: Service> Connection<S> {
                 break;
             };
             let Some(frame) = self.frames.pop_front() else { break };
+            self.slow_permit = None;
             let bytes = frame.len();
             let started_at = *now.get_or_insert_with(Instant::now);
             self.service.requests().overdue.start(self.service.pending_request(), started_at.into_std());
@@ -331,6 +349,12 @@ async fn ready(stream: &TcpStream, wants_read: bool, wants_write: bool) -> io::R
         if is_readable || is_writable { Poll::Ready(Ok((is_readable, is_writable))) } else { Poll::Pending }
     })
     .await
+}
+
+/// Completes once an incomplete request is slow and another request waits for memory.
+async fn blocks_requests(budget: &Budget, permit_acquired_at: Instant) {
+    tokio::time::sleep_until(permit_acquired_at + SLOW_REQUEST_MIN).await;
+    budget.exhausted().await;
 }
 
 /// Completes once a converted response has stalled for too long and another conversion waits for

@@ -8,8 +8,6 @@
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
-
 use super::{Budget, Permit};
 
 /// The share of the request budget that converted responses may take.
@@ -17,24 +15,6 @@ use super::{Budget, Permit};
 pub struct ConversionBudget {
     share: Arc<Budget>,
     requests: Arc<Budget>,
-    /// The number of conversions that wait for memory.
-    waiter_count: watch::Sender<usize>,
-}
-
-/// Counts a conversion as waiting, until it is dropped.
-struct Waiter<'a>(&'a watch::Sender<usize>);
-
-impl<'a> Waiter<'a> {
-    fn new(count: &'a watch::Sender<usize>) -> Waiter<'a> {
-        count.send_modify(|count| *count += 1);
-        Waiter(count)
-    }
-}
-
-impl Drop for Waiter<'_> {
-    fn drop(&mut self) {
-        self.0.send_modify(|count| *count -= 1);
-    }
 }
 
 /// The memory of one converted response, released on drop.
@@ -49,30 +29,19 @@ pub struct ConversionPermit {
 
 impl ConversionBudget {
     pub(crate) fn new(requests: Arc<Budget>) -> ConversionBudget {
-        ConversionBudget {
-            share: Budget::new(requests.limit_bytes() / 2),
-            requests,
-            waiter_count: watch::Sender::new(0),
-        }
+        ConversionBudget { share: Budget::new(requests.limit_bytes() / 2), requests }
     }
 
     /// Waits until `bytes` fit into the share. It does not wait for the request budget: the caller
     /// holds a part of that already, so callers could wait for each other.
     pub async fn acquire(&self, bytes: usize) -> ConversionPermit {
-        let share = match self.share.try_acquire(bytes) {
-            Some(share) => share,
-            None => {
-                let _waiter = Waiter::new(&self.waiter_count);
-                self.share.acquire(bytes).await
-            }
-        };
+        let share = self.share.acquire(bytes).await;
         ConversionPermit { share, requests: self.requests.charge(bytes), reserved_bytes: bytes }
     }
 
     /// Completes once a conversion is waiting for memory.
     pub(crate) async fn exhausted(&self) {
-        // This cannot fail, because `self` holds the sender.
-        let _ = self.waiter_count.subscribe().wait_for(|count| *count > 0).await;
+        self.share.exhausted().await;
     }
 }
 

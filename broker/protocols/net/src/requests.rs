@@ -11,6 +11,8 @@ pub struct Requests {
     pub budget: Arc<Budget>,
     /// The part of `budget` for fetch responses in old message formats.
     pub conversions: ConversionBudget,
+    /// The part of `budget` that requests which arrive slowly may keep while others wait.
+    pub(crate) slow_share: Arc<Budget>,
     /// Detects requests that get no response in time.
     pub overdue: OverdueDetector,
     /// Rate-limits log lines about closed connections.
@@ -23,6 +25,7 @@ impl Requests {
         Requests {
             conversions: ConversionBudget::new(budget.clone()),
             budget,
+            slow_share: Budget::new(budget_bytes / 2),
             overdue: OverdueDetector::default(),
             close_log: CloseLogLimiter::default(),
         }

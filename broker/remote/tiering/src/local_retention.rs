@@ -5,7 +5,6 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leat_node::clock::now_ms;
 use leat_node::partition::{Partition, State};
 use leat_object_store::layout;
 use leat_storage::{Chunk, LogReader, RemoteLog};
@@ -66,7 +65,8 @@ impl LocalRetention<'_> {
             // Every closed segment is better read from the store.
             bytes = Some(bytes.map_or(1, |bytes| bytes.min(1)));
         }
-        let start = reader.local_retention_start(now_ms(), ms, bytes, partition.high_watermark(), results_end)?;
+        let expiry_ms = server.peers.now().earliest_ms();
+        let start = reader.local_retention_start(expiry_ms, ms, bytes, partition.high_watermark(), results_end)?;
         local_start_index.set(start.map_or(0, |(index, _)| index));
         let Some((_, offset)) = start else { return Ok(()) };
         // One list for both: a chunk that is added in between may have records that a pipeline needs.

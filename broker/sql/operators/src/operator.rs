@@ -91,6 +91,11 @@ pub(crate) trait Operator: Debug + Send {
     /// Gives the operator the wall-clock time of the pipeline's start, or of a tick. A flush follows a tick.
     fn set_clock(&mut self, _wall_ms: i64) {}
 
+    /// The value of `NOW()`; `None` if the operator has no clock.
+    fn clock_ms(&self) -> Option<i64> {
+        None
+    }
+
     /// The time from which a tick can have an effect; `None` if the operator has no clock.
     fn clock_deadline(&self) -> Option<i64> {
         None

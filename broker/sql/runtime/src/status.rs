@@ -53,6 +53,8 @@ pub struct StageStatus {
     pub(crate) is_delivering: bool,
     /// How many of the task's steps have used all their time within one entry.
     pub(crate) long_steps: u64,
+    /// The value of `NOW()` in the stage's temporal filters; `None` without one.
+    pub(crate) clock_ms: Option<i64>,
     /// See [`InputCounts`](crate::supervisor::InputCounts).
     pub(crate) records_by_writer: BTreeMap<u64, u64>,
 }
@@ -108,6 +110,7 @@ impl Default for StageStatus {
             stop_reason: None,
             is_delivering: false,
             long_steps: 0,
+            clock_ms: None,
             records_by_writer: BTreeMap::new(),
         }
     }

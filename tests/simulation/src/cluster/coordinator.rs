@@ -299,7 +299,7 @@ impl World {
 }
 
 pub(super) fn now(node: &Node, steps: u32) -> Now {
-    Now { monotonic_ms: node.ticks * 100, wall_ms: node.wall_ms(steps) }
+    Now { monotonic_ms: node.ticks * 100, wall_ms: node.wall_ms(steps), uncertainty_ms: 0 }
 }
 
 fn settings() -> Settings {

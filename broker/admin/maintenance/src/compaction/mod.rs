@@ -19,7 +19,6 @@ use uuid::Uuid;
 
 use leat_disk::background::{self, IdlePool};
 use leat_disk::throttle::Throttle;
-use leat_node::clock::now_ms;
 use leat_node::holds::Removal;
 use leat_node::partition::{LogId, Partition, State};
 use leat_node::server::Server;
@@ -102,8 +101,16 @@ impl Cleaner {
         tokio::time::timeout(wait, self.stop.wait_for(|stop| *stop)).await.is_ok() || *self.stop.borrow()
     }
 
+    /// A pass both sets and applies the delete horizons of tombstones, so its time may be neither
+    /// early nor late.
+    fn agreed_time_ms(&self) -> Option<i64> {
+        let now = self.server.peers.now();
+        (now.uncertainty_ms == 0).then_some(now.wall_ms)
+    }
+
     /// The partition with the highest dirty ratio among those that are due.
     async fn dirtiest(&mut self, config: &Config) -> Option<Arc<Partition>> {
+        let now_ms = self.agreed_time_ms()?;
         let mut dirtiest: Option<(f64, Arc<Partition>)> = None;
         let deadline = Instant::now() + RELEASE_TIMEOUT;
         for partition in self.server.partitions.all() {
@@ -123,7 +130,7 @@ impl Cleaner {
             let held_offset = self.server.release_records(&partition, closed_end, Removal::Compaction, deadline).await;
             let limit = Limit { applied: u64::MAX, last_stable_offset: stable_offset.min(held_offset.unwrap_or(0)) };
             let settings = settings(&topic_config, config);
-            match reader.dirty_stats(&settings, limit, now_ms()) {
+            match reader.dirty_stats(&settings, limit, now_ms) {
                 Ok(stats) if !stats.is_due(&settings) => {}
                 Ok(stats) if dirtiest.as_ref().is_some_and(|(highest, _)| *highest >= stats.ratio) => {}
                 Ok(stats) => dirtiest = Some((stats.ratio, partition)),
@@ -191,13 +198,14 @@ impl Cleaner {
         let producers = ProducerState::decode(&checkpoint.producers).unwrap_or_default();
         // The checkpoint does not include transactions that completed after it.
         let first_unstable_offset = producers.first_unstable_offset().unwrap_or(i64::MAX);
+        let Some(now_ms) = self.agreed_time_ms() else { return Ok(None) };
         let request = CompactionRequest {
             limit: Limit {
                 applied: checkpoint.applied,
                 // Read after the checkpoint, so that a backup with an earlier cut already holds the log.
                 last_stable_offset: self.cleanable_end_offset(partition).await.min(first_unstable_offset),
             },
-            now_ms: now_ms(),
+            now_ms,
             producers: producers.last_offsets(),
             aborted: (&producers.aborted()).into(),
             hash_key: Uuid::new_v4().into_bytes(),

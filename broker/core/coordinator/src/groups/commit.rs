@@ -233,10 +233,10 @@ impl Entry {
 
     fn expired_offsets_since(&self, empty_since_ms: Option<i64>, now: Now, settings: &Settings) -> Vec<(Str, i32)> {
         let is_expired = |value: &OffsetValue| match value.expire_timestamp_ms {
-            0.. => now.wall_ms >= value.expire_timestamp_ms,
+            0.. => now.earliest_ms() >= value.expire_timestamp_ms,
             _ => {
                 let start_ms = value.commit_timestamp_ms.max(empty_since_ms.unwrap_or(i64::MIN));
-                now.wall_ms.saturating_sub(start_ms) >= settings.offsets_retention_ms
+                now.earliest_ms().saturating_sub(start_ms) >= settings.offsets_retention_ms
             }
         };
         let mut subscriptions = BTreeMap::new();

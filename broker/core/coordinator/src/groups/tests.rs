@@ -56,12 +56,12 @@ impl Harness {
     fn new() -> Harness {
         let used_bytes = Arc::new(AtomicUsize::new(0));
         let mut groups = Groups::new(settings(), used_bytes.clone());
-        groups.start(Now { monotonic_ms: 0, wall_ms: 0 });
+        groups.start(Now { monotonic_ms: 0, wall_ms: 0, uncertainty_ms: 0 });
         Harness { groups, log: Vec::new(), pending: Vec::new(), used_bytes, monotonic_ms: 0, uuid_counter: 0 }
     }
 
     fn now(&self) -> Now {
-        Now { monotonic_ms: self.monotonic_ms, wall_ms: self.monotonic_ms as i64 }
+        Now { monotonic_ms: self.monotonic_ms, wall_ms: self.monotonic_ms as i64, uncertainty_ms: 0 }
     }
 
     fn step(&mut self, request: Request) {

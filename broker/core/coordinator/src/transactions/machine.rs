@@ -405,7 +405,7 @@ impl Transactions {
     fn expire_transactional_ids(&mut self, now: Now, writes: &mut Writes) {
         let is_expired = |entry: &Entry| {
             let is_idle = !entry.is_busy() && entry.transaction.state != State::Ongoing;
-            is_idle && now.wall_ms.saturating_sub(entry.transaction.updated_ms) >= self.settings.id_expiration_ms
+            is_idle && now.earliest_ms().saturating_sub(entry.transaction.updated_ms) >= self.settings.id_expiration_ms
         };
         let ids = self.entries.iter().filter(|(_, entry)| is_expired(entry)).map(|(id, _)| id.clone());
         for id in ids.collect::<Vec<_>>() {
@@ -497,7 +497,7 @@ impl StateMachine for Transactions {
             {
                 // This clock may differ from the one that wrote `started_ms`, so the remaining time
                 // is clamped between 0 and the timeout.
-                let elapsed = now.wall_ms.saturating_sub(entry.transaction.started_ms).max(0).unsigned_abs();
+                let elapsed = now.earliest_ms().saturating_sub(entry.transaction.started_ms).max(0).unsigned_abs();
                 entry.transaction_deadline_ms =
                     Some(now.monotonic_ms + timeout_of(&entry.transaction).saturating_sub(elapsed));
             }

@@ -44,7 +44,7 @@ impl Harness {
     fn new() -> Harness {
         let (sender, marker_requests) = mpsc::unbounded_channel();
         let mut machine = Transactions::new(settings(), 1, sender);
-        machine.start(Now { monotonic_ms: 0, wall_ms: 0 });
+        machine.start(Now { monotonic_ms: 0, wall_ms: 0, uncertainty_ms: 0 });
         Harness {
             machine,
             marker_requests,
@@ -58,7 +58,7 @@ impl Harness {
     }
 
     fn now(&self) -> Now {
-        Now { monotonic_ms: self.monotonic_ms, wall_ms: self.monotonic_ms as i64 }
+        Now { monotonic_ms: self.monotonic_ms, wall_ms: self.monotonic_ms as i64, uncertainty_ms: 0 }
     }
 
     fn step(&mut self, request: Request) {

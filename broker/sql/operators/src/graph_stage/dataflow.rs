@@ -172,6 +172,10 @@ impl Dataflow {
         self.vertices.iter_mut().filter_map(|vertex| vertex.operator.as_mut()).for_each(|it| it.set_clock(wall_ms));
     }
 
+    pub(super) fn clock_ms(&self) -> Option<i64> {
+        self.vertices.iter().filter_map(|vertex| vertex.operator.as_ref()?.clock_ms()).max()
+    }
+
     pub(super) fn clock_deadline(&self) -> Option<i64> {
         self.vertices.iter().filter_map(|vertex| vertex.operator.as_ref()?.clock_deadline()).min()
     }

@@ -170,6 +170,11 @@ impl GraphStage {
         }
     }
 
+    /// The value of `NOW()` in the stage's temporal filters; `None` without one.
+    pub fn clock_ms(&self) -> Option<i64> {
+        self.dataflow.clock_ms()
+    }
+
     /// The time from which a tick can change the output of a temporal filter; `None` without one.
     pub fn clock_deadline(&self) -> Option<i64> {
         self.dataflow.clock_deadline()

@@ -140,9 +140,13 @@ impl Operator for TemporalFilterOperator {
         self.catch_up(cx, &mut Budget::default())
     }
 
-    /// The clock of a new leader can be behind.
+    /// The clock of a new leader can be behind. Following it would need the rows that have expired.
     fn set_clock(&mut self, wall_ms: i64) {
         self.now_ms = self.now_ms.max(wall_ms);
+    }
+
+    fn clock_ms(&self) -> Option<i64> {
+        Some(self.now_ms)
     }
 
     fn clock_deadline(&self) -> Option<i64> {

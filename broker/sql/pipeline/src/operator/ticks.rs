@@ -75,6 +75,11 @@ impl Operator {
             .min()
     }
 
+    /// The value of `NOW()` in the stage's temporal filters; `None` without one.
+    pub fn clock_ms(&self) -> Option<i64> {
+        if let StageState::Graph(stage) = &self.stage { stage.clock_ms() } else { None }
+    }
+
     /// Milliseconds until a temporal filter adds or retracts a row.
     fn ms_until_clock_deadline(&self, clocks: &LeaderClocks) -> Option<i64> {
         // Timers do not follow adjustments of the wall clock, so it is read again this often.

@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 
 pub use self::kernel::set_cgroup;
 pub use self::pool::MemoryPool;
-pub use self::process::set_allocator_purge;
+pub use self::process::{machine_bytes, set_allocator_purge};
 pub use self::reservation::Reservation;
 pub use self::spill_permit::SpillPermit;
 

@@ -134,7 +134,8 @@ pub(super) fn anonymous_bytes() -> Option<u64> {
     Some(pages.next()?.saturating_sub(pages.next()?) * rustix::param::page_size() as u64)
 }
 
-pub(super) fn machine_bytes() -> u64 {
+/// The machine's physical memory.
+pub fn machine_bytes() -> u64 {
     let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let kibibytes =
         meminfo.strip_prefix("MemTotal:").and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());

@@ -245,6 +245,7 @@ impl ActiveTask<'_> {
                 .then(|| self.operator.generation()),
             is_delivering: self.deliveries.is_pending(),
             long_steps: self.long_steps,
+            clock_ms: self.operator.clock_ms(),
             records_by_writer: self.input_counts.by_writer.clone(),
             stop_reason: self.stall_reason.clone().or_else(|| self.store_wait.failure.clone()),
         };

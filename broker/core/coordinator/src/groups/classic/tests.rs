@@ -47,7 +47,7 @@ impl Harness {
     pub(super) fn new() -> Harness {
         let monotonic_ms = 1_000;
         Harness {
-            group: Group::new(Now { monotonic_ms, wall_ms: 0 }),
+            group: Group::new(Now { monotonic_ms, wall_ms: 0, uncertainty_ms: 0 }),
             settings: settings(),
             monotonic_ms,
             responses: BTreeMap::new(),
@@ -59,7 +59,7 @@ impl Harness {
     }
 
     pub(super) fn now(&self) -> Now {
-        Now { monotonic_ms: self.monotonic_ms, wall_ms: 1_000_000 + self.monotonic_ms as i64 }
+        Now { monotonic_ms: self.monotonic_ms, wall_ms: 1_000_000 + self.monotonic_ms as i64, uncertainty_ms: 0 }
     }
 
     pub(super) fn token(&mut self) -> u32 {

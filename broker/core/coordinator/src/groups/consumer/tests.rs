@@ -97,7 +97,7 @@ struct World {
 
 impl World {
     fn new(topics: &[usize]) -> World {
-        let now = Now { monotonic_ms: 0, wall_ms: 0 };
+        let now = Now { monotonic_ms: 0, wall_ms: 0, uncertainty_ms: 0 };
         let (group, clients, log) = (ConsumerGroup::default(), BTreeMap::new(), Vec::new());
         World { image: cluster(topics), group, clients, log, now, heartbeat_count: 0 }
     }
@@ -540,7 +540,7 @@ fn regex_skips_unauthorized_topics() {
 #[test]
 fn offsets_of_an_empty_group_expire_on_time_across_a_reload() {
     const RETENTION_MS: i64 = 1_000;
-    let at = |ms: i64| Now { monotonic_ms: ms.unsigned_abs(), wall_ms: ms };
+    let at = |ms: i64| Now { monotonic_ms: ms.unsigned_abs(), wall_ms: ms, uncertainty_ms: 0 };
     let mut world = members(1, &[1]);
     let value = OffsetValue {
         offset: 1,

@@ -127,7 +127,7 @@ impl World {
             leaders: Default::default(),
             confirmed: BTreeSet::new(),
             counter: 0,
-            now: Now { monotonic_ms: 0, wall_ms: 0 },
+            now: Now { monotonic_ms: 0, wall_ms: 0, uncertainty_ms: 0 },
             image: Arc::new(image),
         };
         world.groups.start(world.now);

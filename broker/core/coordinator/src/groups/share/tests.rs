@@ -38,7 +38,7 @@ impl Harness {
             ..Default::default()
         };
         image.apply(&Record::from(Kind::TopicCreated(created))).unwrap();
-        let now = Now { monotonic_ms: 0, wall_ms: 0 };
+        let now = Now { monotonic_ms: 0, wall_ms: 0, uncertainty_ms: 0 };
         let mut groups = groups();
         groups.start(now);
         Harness { groups, log: Vec::new(), now, image: Arc::new(image), reset: Reset::Latest }

@@ -78,7 +78,15 @@ impl World {
         create(&mut image, "lines", partitions);
         let config = StreamsConfig { session_ms: SESSION_MS, standbys, ..StreamsConfig::default() };
         let (group, instances, log) = (StreamsGroup::default(), BTreeMap::new(), Vec::new());
-        World { image, group, instances, join_count: 0, config, log, now: Now { monotonic_ms: 0, wall_ms: 0 } }
+        World {
+            image,
+            group,
+            instances,
+            join_count: 0,
+            config,
+            log,
+            now: Now { monotonic_ms: 0, wall_ms: 0, uncertainty_ms: 0 },
+        }
     }
 
     fn join(&mut self, index: usize, is_static: bool) {
