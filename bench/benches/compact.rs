@@ -17,7 +17,6 @@ const CONFIG: LogConfig = LogConfig {
     segment_ms: u64::MAX,
     segment_index_bytes: 10 << 20,
     index_interval_bytes: 4096,
-    preallocate: false,
 };
 const NOW: i64 = 1_700_000_000_000;
 

@@ -33,7 +33,7 @@ use tokio::sync::{mpsc, watch};
 use leat_admin::cluster::monitor;
 use leat_admin::exposure;
 use leat_connector_host::Supervisor;
-use leat_disk::Pool;
+use leat_disk::{JournalThreads, Pool, SharedHardStateStore};
 use leat_http::HttpServer;
 use leat_http::services::Services;
 use leat_kafka::Connections;
@@ -81,6 +81,7 @@ pub struct Broker {
     /// The leaderships that other brokers have taken over during shutdown.
     handover_count: Arc<AtomicU64>,
     threads: Vec<JoinHandle<()>>,
+    journal_threads: Option<JournalThreads>,
     data_dir: Option<DataDir>,
 }
 
@@ -139,11 +140,9 @@ impl Broker {
             store.log_reachability(&cluster_id);
         }
         let strays = Arc::new(Strays::open(&env, &data_dir)?);
-        let hard_states = Arc::new(parking_lot::Mutex::new(leat_storage::HardStateStore::open(
-            &env,
-            &directory,
-            data_dir.same_boot(),
-        )?));
+        let hard_states =
+            SharedHardStateStore::new(leat_storage::HardStateStore::open(&env, &directory, data_dir.same_boot())?);
+        let journal = data_dir.journal().clone();
         let inventory = Arc::new(parking_lot::Mutex::new(Inventory::open(&env, &directory)?));
         let IncarnationHistory { incarnations, is_stored } =
             IncarnationHistory::load(&env, &directory, &mut hard_states.lock())?;
@@ -228,6 +227,7 @@ impl Broker {
             is_decommissioned: Arc::default(),
             handover_count: Arc::default(),
             threads: Vec::new(),
+            journal_threads: None,
             data_dir: Some(data_dir),
         };
         let connection_senders = broker.start_shards(&context, shard_count)?;
@@ -245,8 +245,10 @@ impl Broker {
         broker
             .load_metadata()
             .inspect_err(|_| *has_diverged = broker.server.peers.has_metadata_diverged.load(Ordering::Acquire))?;
-        recovery::inventory::mark_unsynced_replicas(&broker.server, context.is_same_boot)?;
+        recovery::inventory::mark_unsynced_replicas(&broker.server, &journal, context.is_same_boot)?;
         broker.data_dir.iter_mut().try_for_each(DataDir::confirm_boot)?;
+        broker.journal_threads =
+            Some(JournalThreads::start(journal, context.pool.clone(), context.metrics.disk_metrics())?);
         recovery::inventory::resolve_lost_state(&broker.server)?;
         block_on(leat_backup::restore::cluster::check_first_start(&broker.server))?
             .map_err(|error| Error::Failed(error.to_string()))?;
@@ -427,6 +429,7 @@ impl Broker {
             let _ = thread.join();
         }
         drop(self.postgres.take());
+        drop(self.journal_threads.take());
         self.server.pool.stop();
         if self.server.peers.is_clustered() && self.server.peers.local.incarnation_tracker.is_saved() {
             incarnations::save(&self.server);

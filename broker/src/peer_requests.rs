@@ -63,6 +63,9 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
     let _ = call.reply.send(result);
 }
 
+/// The memory for entries that followers have not synced yet, if there is enough.
+const APPEND_BYTES_PER_SHARD: u64 = 16 << 20;
+
 /// Builds the callbacks through which the peer thread dispatches incoming messages.
 /// `handle_api_call` receives each [`PeerRequest::Api`], and must not block.
 pub(crate) fn callbacks(
@@ -75,15 +78,17 @@ pub(crate) fn callbacks(
     let (registration_server, shards) = (server.clone(), server.clone());
     let services = (server.clone(), coordinators.clone(), pipelines.clone());
     let (audit_server, gateway_server) = (server.clone(), server.clone());
+    let append_bytes = server.config().memory_budget(APPEND_BYTES_PER_SHARD * server.shards().len().max(4) as u64);
     PeerCallbacks {
         on_handshake_error: Box::new(move |host, error| {
             leat_node::listeners::audit_rejected_certificate(&audit_server.audit, host, error);
         }),
-        on_raft_message: Box::new(move |group, node_id, message| {
+        append_budget: leat_node::peers::AppendBudget::new(append_bytes.max(APPEND_BYTES_PER_SHARD)),
+        on_raft_message: Box::new(move |group, node_id, message, permit| {
             if let Some(partition) = raft_server.partition_of(group) {
                 partition.record_sender(message.from, node_id);
                 let message = Box::new(message);
-                raft_server.shard(&partition).send_to(&partition, ReplicaCommand::Peer { message });
+                raft_server.shard(&partition).send_to(&partition, ReplicaCommand::Peer { message, permit });
             }
         }),
         on_snapshot_needed: Box::new(move |group, leader, first_index| {

@@ -8,7 +8,6 @@ use std::{env, thread};
 
 use leat_client::{Consumer, Producer, ProducerRecord, Start, TopicPartition};
 use leat_protocol::ErrorCode;
-use leat_storage::fs::File as _;
 use leat_tests::{History, Outcome};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -196,36 +195,6 @@ fn a_relaxed_topic_survives_kill_9() {
     let read = partition.read(0);
     assert_eq!(read.len(), 200);
     assert!(read.iter().all(|(offset, value)| offset.to_string() == *value));
-}
-
-#[test]
-fn only_a_preallocated_topic_has_trailing_zeros_and_it_survives_kill_9() {
-    if skip_unless_leat("only_a_preallocated_topic_has_trailing_zeros_and_it_survives_kill_9") {
-        return;
-    }
-    let parent = tempfile::tempdir().unwrap();
-    let data = parent.path().join("data");
-    let process = Process::start(&data, "127.0.0.1:0", &[]);
-    let [mut plain, mut preallocated] =
-        [&[][..], &[("preallocate", "true")]].map(|configs| Partition::with_configs(&process.target, "room", configs));
-    for number in 0..100 {
-        for partition in [&mut plain, &mut preallocated] {
-            assert_eq!(partition.append(batch(&[&number.to_string()])), number);
-        }
-    }
-    process.kill();
-    let len = |topic: &str| data.join(format!("{topic}-0/{:020}.log", 0)).metadata().unwrap().len();
-    if std::fs::File::open(&data).is_ok_and(|directory| directory.is_overwritten_in_place()) {
-        assert!(len(&preallocated.topic) > len(&plain.topic));
-    }
-
-    let process = Process::start(&data, "127.0.0.1:0", &[]);
-    let mut preallocated = preallocated.reconnect(&process.target);
-    assert_eq!(preallocated.append(batch(&["100"])), 100);
-    assert_eq!(preallocated.read(0), (0..=100).map(|number| (number, number.to_string())).collect::<Vec<_>>());
-    assert_eq!(plain.reconnect(&process.target).append(batch(&["100"])), 100);
-    assert!(process.terminate().0.success());
-    assert_eq!(len(&preallocated.topic), len(&plain.topic), "a clean stop cuts the zeros off");
 }
 
 #[test]

@@ -191,7 +191,20 @@ fn foreign_files_in_a_brokers_directory_stay_whatever_it_does() {
             [&retained, &deleted, &trimmed].iter().any(|partition| name.starts_with(&partition.topic));
         let is_note =
             ["README", "notes.new", "old", "old/00000000000000000000.log"].iter().any(|note| name.ends_with(note));
-        ["meta", "cluster", "boot", "ballots", "lock", "incarnations", "inventory", "scrub"].contains(&name.as_str())
+        [
+            "meta",
+            "cluster",
+            "boot",
+            "ballots",
+            "lock",
+            "incarnations",
+            "inventory",
+            "scrub",
+            "journal",
+            "journal.0",
+            "journal.1",
+        ]
+        .contains(&name.as_str())
             || name.starts_with("__cluster_metadata")
             || (is_in_partition && !is_note)
     };

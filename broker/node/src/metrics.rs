@@ -248,7 +248,7 @@ impl Metrics {
     }
 
     /// The metrics that the write threads update.
-    pub(crate) fn disk_metrics(&self) -> leat_disk::Metrics {
+    pub fn disk_metrics(&self) -> leat_disk::Metrics {
         leat_disk::Metrics { syncs: self.syncs.clone(), checkpoints: self.checkpoints.clone() }
     }
 

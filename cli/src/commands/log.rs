@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use leat_storage::dump::{self, Options};
-use leat_storage::{Env, Error as StorageError};
+use leat_storage::{DataDir, Env, Error as StorageError};
 use serde_json::json;
 
 use crate::logging;
@@ -122,6 +122,8 @@ fn verify(args: &Verify) -> Result<()> {
 fn logs(paths: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let mut logs = Vec::new();
     for path in paths {
+        let absolute = path.canonicalize().unwrap_or_else(|_| path.clone());
+        absolute.ancestors().take(3).for_each(|directory| DataDir::warn_if_not_replayed(&Env::default(), directory));
         if !path.is_dir() || has_segment_file(path)? {
             logs.push(path.clone());
             continue;

@@ -134,3 +134,25 @@ fn heartbeats_of_many_lagging_partitions_leave_the_link_to_their_records() {
     let (sent, written) = (carried(&cluster) - before, PARTITIONS * BYTES);
     assert!(sent < 2 * written, "{sent} bytes were sent for {written}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs strace"]
+async fn a_follower_with_a_slow_disk_does_not_hold_its_backlog_in_memory() {
+    if skip_unless_leat("a_follower_with_a_slow_disk_does_not_hold_its_backlog_in_memory") {
+        return;
+    }
+    let cluster = Cluster::start(3, &["leat.memory.bytes=134217728"]);
+    let mut partitions = Vec::new();
+    for name in 0..8 {
+        partitions.push(topic(&cluster, &format!("t{name}")).await);
+    }
+    let (slow_disk, records) = (cluster.slow_disk(3, 4000), batch(&[&"x".repeat(1_000_000)]));
+    for offset in 0..30 {
+        partitions.iter_mut().for_each(|partition| partition.append_at(offset, records.clone()));
+    }
+    drop(slow_disk);
+    for partition in &partitions {
+        wait_until("the follower has caught up", || follower_has(&cluster, partition, 29));
+    }
+    assert!(cluster.peak_anonymous_bytes(3) < 128 << 20, "{}", cluster.peak_anonymous_bytes(3));
+}

@@ -48,7 +48,8 @@ async fn corrupt_and_recover(topic: &str, is_killed: bool, pick_segment: impl Fn
     let directory = cluster.directory(2).join(format!("{topic}-0"));
     wait_until("the replica has three segments", || directory.exists() && segments(&directory).len() > 2);
     if is_killed {
-        cluster.kill(2)
+        cluster.kill(2);
+        cluster.empty_journal(2);
     } else {
         cluster.terminate(2)
     }

@@ -215,6 +215,7 @@ fn a_single_broker_returns_an_error_or_the_right_result_at_once() {
         |cluster: &Cluster, topic: &str| Partition { topic: topic.to_owned(), connection: cluster.connect(1) };
     let last_batch = fetched_batches(&partition(&cluster, "epoch").fetch(RECORDS - 1));
     cluster.kill(1);
+    cluster.empty_journal(1);
     change_last_batch(&segments_on(&cluster, 1, "epoch")[3], |batch| [&batch[..12], &[1], &batch[13..]].concat());
     flip_batch(&segments_on(&cluster, 1, "tail")[3], 1);
     cluster.restart(1);
@@ -258,6 +259,7 @@ fn a_killed_single_broker_reports_a_lost_first_or_last_segment() {
     let mut cluster = Cluster::standalone().set(&["node.id=1"]).set(&EAGER_SCRUBBER).start();
     ["last", "first", "emptied", "header", "value"].iter().for_each(|topic| fill(&cluster, topic, &[1], "delete"));
     cluster.kill(1);
+    cluster.empty_journal(1);
     fs::remove_file(&segments_on(&cluster, 1, "first")[0]).unwrap();
     fs::remove_file(&segments_on(&cluster, 1, "last")[3]).unwrap();
     fs::write(&segments_on(&cluster, 1, "emptied")[3], b"").unwrap();
@@ -286,6 +288,7 @@ fn a_sole_replica_leads_again_after_its_repair() {
     let mut cluster = Cluster::builder(2).set(&EAGER_SCRUBBER).start();
     fill(&cluster, "header", &[1], "delete");
     cluster.kill(1);
+    cluster.empty_journal(1);
     let active = segments_on(&cluster, 1, "header").remove(3);
     flip_bit_before_end(&active, fs::metadata(&active).unwrap().len() - 100);
     cluster.restart(1);
@@ -314,6 +317,7 @@ fn a_wrong_byte_in_the_header_of_the_only_segment_costs_no_record() {
         (partition, position)
     });
     cluster.kill(1);
+    cluster.empty_journal(1);
     for (partition, position) in &logs {
         let [path] = &segments_on(&cluster, 1, &partition.topic)[..] else { panic!("several segments") };
         flip_bit_before_end(path, fs::metadata(path).unwrap().len() - position);
@@ -339,6 +343,7 @@ fn a_sole_replica_continues_after_damage_to_its_only_segment() {
     let mut partition = partition.reconnect(cluster.target(1));
     (1..3).for_each(|offset| assert_eq!(partition.append(batch(&["after it"])), offset));
     cluster.kill(1);
+    cluster.empty_journal(1);
     flip_batch(&segments_on(&cluster, 1, &partition.topic)[0], 2);
     cluster.restart(1);
     let mut partition = partition.reconnect(cluster.target(1));

@@ -52,6 +52,7 @@ fn a_lost_tail_is_recovered_or_else_reported_and_kept_as_a_stray() {
     let lost = ["traceless", "trimmed"];
     let lost_ids = lost.map(|topic| topic_id(&mut cluster.connect(1), topic));
     cluster.kill_nodes(&[1, 3]);
+    [1, 3].into_iter().for_each(|node| cluster.empty_journal(node));
 
     earlier_files.into_iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
     let batch_len = batch(&["later"]).len() as u64;

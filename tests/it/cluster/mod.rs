@@ -13,6 +13,7 @@ mod faults;
 mod fencing;
 mod health;
 pub(crate) mod history;
+mod journal;
 mod leader_hints;
 mod leaderless;
 mod leadership;

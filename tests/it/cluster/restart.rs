@@ -73,6 +73,7 @@ async fn one_power_loss_loses_no_record_of_a_relaxed_topic() {
     let synced = fs::read(&log).unwrap();
     Partition { topic: "relaxed".to_owned(), connection: cluster.connect(1) }.append_at(0, batch(&["acknowledged"]));
     cluster.kill_nodes(&[1, 2]);
+    cluster.empty_journal(1);
     fs::write(&log, synced).unwrap();
     fs::remove_file(cluster.directory(1).join("boot")).unwrap();
 

@@ -240,6 +240,7 @@ fn a_damaged_epoch_after_the_checkpoint_is_not_served() {
     let mut cluster = Cluster::start(3, &NO_SCRUBBER);
     fill(&cluster, "epoch", &[2, 1, 3], "delete");
     cluster.kill(2);
+    cluster.empty_journal(2);
     change_last_batch(&segments_on(&cluster, 2, "epoch")[3], |batch| [&batch[..12], &[1], &batch[13..]].concat());
     cluster.restart(2);
     wait_for_all_records(&cluster, 2, "epoch");

@@ -291,6 +291,11 @@ impl Cluster {
         }
     }
 
+    /// Empties the journal of a killed broker, which would otherwise undo a test's damage to its segments.
+    pub(crate) fn empty_journal(&self, node: usize) {
+        ["journal.0", "journal.1"].iter().for_each(|name| std::fs::write(self.directory(node).join(name), []).unwrap());
+    }
+
     /// Simulates a power loss on all nodes and remounts their disks. No broker runs afterwards.
     pub(crate) fn cut_power(&mut self) {
         let nodes: Vec<usize> = (1..=self.brokers.len()).collect();

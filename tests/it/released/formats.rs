@@ -24,7 +24,7 @@ pub(super) fn used_formats(data: &Path) -> BTreeSet<String> {
         let name = file_name(&entry);
         if entry.is_dir() {
             entries(&entry).iter().for_each(|file| add_partition_file_formats(name, file, &mut used));
-        } else if !["lock", "reserve"].contains(&name) {
+        } else if !["lock", "reserve", "journal.0", "journal.1"].contains(&name) {
             add_small_file_formats(name, &fs::read(&entry).expect("a file"), &mut used);
         }
     }

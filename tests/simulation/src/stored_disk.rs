@@ -27,13 +27,8 @@ use super::random::Random;
 const GROUP: GroupId = GroupId { topic_id: Uuid::from_u128(1), partition: 0 };
 
 /// Small, so that segments roll and their indexes fill within a run.
-const CONFIG: LogConfig = LogConfig {
-    segment_bytes: 3000,
-    segment_ms: u64::MAX,
-    segment_index_bytes: 1024,
-    index_interval_bytes: 300,
-    preallocate: true,
-};
+const CONFIG: LogConfig =
+    LogConfig { segment_bytes: 3000, segment_ms: u64::MAX, segment_index_bytes: 1024, index_interval_bytes: 300 };
 
 /// Cleans everything that can be cleaned, in several passes if there are many keys. Tombstones are
 /// retained.

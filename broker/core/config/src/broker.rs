@@ -195,8 +195,8 @@ broker_keys! {
         "Index size at which a new segment is rolled.",
         "As Kafka: enough for 5 GiB at one entry per page, so that the segment's size decides.";
     log_preallocate: bool = "log.preallocate", Kind::Bool, None, Some("false"), Dynamic,
-        "Whether a log with small syncs writes zeros ahead and overwrites them. On ext4 and XFS, its syncs then take less time.",
-        "As Kafka: `kafka-dump-log` ends with an error at the zeros of an active segment.";
+        "Has no effect: the journal, through which small writes are synced, is always preallocated.",
+        "As Kafka.";
     log_retention_ms: Option<i64> = "log.retention.ms", long(-1), Ms, None, Dynamic,
         "Age at which a closed segment is deleted; -1 means no limit. Overrides log.retention.minutes and \
          log.retention.hours.",

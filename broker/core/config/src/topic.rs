@@ -133,7 +133,7 @@ topic_keys! {
         "Number of replicas that must have a record before acks=all is acknowledged, if that is more than a \
          majority.";
     preallocate: bool = plain "preallocate", Kind::Bool, None, "false", &["log.preallocate"],
-        "Whether a log with small syncs writes zeros ahead and overwrites them. On ext4 and XFS, its syncs then take less time.";
+        "Has no effect: the journal, through which small writes are synced, is always preallocated.";
     remote_log_copy_disable: bool = plain "remote.log.copy.disable", Kind::Bool, None, "false", &[],
         "Stops the uploads of a tiered topic. Its records in the object store stay readable.";
     remote_log_delete_on_disable: bool = plain "remote.log.delete.on.disable", Kind::Bool, None, "false", &[],

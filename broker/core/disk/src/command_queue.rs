@@ -31,8 +31,25 @@ impl<T> CommandQueue<T> {
     }
 
     pub(super) fn send(&self, command: T) {
-        self.0.commands.lock().push_back(command);
+        self.push(command);
         self.0.changed.notify_one();
+    }
+
+    /// Queues a command for which a sleeping thread is not woken until [`CommandQueue::wake`].
+    pub(super) fn push(&self, command: T) {
+        self.0.commands.lock().push_back(command);
+    }
+
+    pub(super) fn wake(&self) {
+        if !self.0.commands.lock().is_empty() {
+            self.0.changed.notify_one();
+        }
+    }
+
+    /// Returns a function that sends commands for as long as the queue exists.
+    pub(super) fn weak_sender(&self) -> impl Fn(T) + use<T> {
+        let queue = Arc::downgrade(&self.0);
+        move |command| _ = queue.upgrade().map(|queue| CommandQueue(queue).send(command))
     }
 
     /// Moves all queued commands to `batch`.

@@ -4,7 +4,8 @@
 //!
 //! ```text
 //!   shard --Job--> write thread: appends in order, batches while syncs run
-//!                     | one sync per dirty log at a time, on the pool
+//!                     | small writes: one journal commit for all logs
+//!                     | others: one sync per log at a time, on the pool
 //!   shard <--event----+
 //! ```
 
@@ -13,10 +14,12 @@
 pub mod background;
 mod checkpoint_saver;
 mod command_queue;
+mod journal;
 mod log_state;
+mod outbox;
 mod pool;
-mod sync_scheduler;
 pub mod throttle;
+mod votes;
 mod writer;
 
 use std::path::PathBuf;
@@ -29,8 +32,11 @@ use leat_storage::{Checkpoint, GroupId, Log, LogConfig, LogIdentity, LogReader, 
 use prometheus::{Histogram, IntCounter};
 use tokio::sync::oneshot;
 
+pub use self::journal::JournalThreads;
+pub use self::outbox::EventSink;
 pub use self::pool::Pool;
-pub use self::writer::{EventSink, Writer};
+pub use self::votes::SharedHardStateStore;
+pub use self::writer::Writer;
 
 /// A write thread's metrics.
 #[derive(Debug, Clone)]
@@ -181,6 +187,3 @@ pub enum WriterEvent {
     },
     Stopped,
 }
-
-/// The hard state of every group in this data directory, shared by the write threads.
-pub type SharedHardStateStore = Arc<parking_lot::Mutex<leat_storage::HardStateStore>>;

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use leat_replica::Write;
+use leat_storage::journal::Batch;
 use leat_storage::{Checkpoint, Env, Error, GroupId, Log, LogReader, SyncRound};
 
 use super::checkpoint_saver::CheckpointSaver;
@@ -14,6 +15,10 @@ use super::{FlushPolicy, LogSource, SharedHardStateStore, Uncreated};
 /// regardless of its settings. This bounds the memory held until the sync, and the amount that
 /// recovery has to read.
 const UNSYNCED_BYTES_MAX: u64 = 256 << 20;
+
+/// Small writes of such a log go to the journal after this time. That is cheaper than the heartbeats
+/// of a group that cannot quiesce until its sync.
+const RELAXED_JOURNAL_DELAY: Duration = Duration::from_millis(50);
 
 /// Interval between retries of a write while the disk is full.
 const FULL_RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -26,6 +31,7 @@ pub(super) struct LogState {
     /// that of the last write whose sync is awaited.
     last_written_ready: u64,
     last_sync_requested_ready: u64,
+    /// Includes the writes that the journal has accepted, unless it reports a failure.
     last_synced_ready: u64,
     /// Number of the last Raft `Ready` whose write the running sync covers.
     syncing_ready: Option<u64>,
@@ -33,11 +39,10 @@ pub(super) struct LogState {
     synced_end_offset: i64,
     unsynced_bytes: u64,
     dirty_since: Option<Instant>,
-    /// Whether a small write is waiting for a sync that has not started.
-    pub(super) has_unsynced_small_write: bool,
-    pub(super) scheduler_state: SchedulerState,
-    /// Whether a segment roll was already attempted for the next write.
-    roll_attempted: bool,
+    /// When to offer the unsynced writes to the journal, even if no sync is due.
+    journal_at: Option<Instant>,
+    /// Whether a segment roll or truncation was already attempted for the next write.
+    is_prepared: bool,
     /// Writes that failed temporarily, oldest first, each with its wall-clock time in ms.
     stalled_writes: VecDeque<(Write, i64)>,
     retry_at: Option<Instant>,
@@ -54,16 +59,6 @@ pub(super) struct LogState {
 pub(super) enum CloseReason {
     Deleted,
     Released,
-}
-
-/// A log's state in the [`sync_scheduler`](crate::sync_scheduler).
-#[derive(Debug, Clone, Copy)]
-pub(super) enum SchedulerState {
-    Unqueued,
-    /// The log is waiting for a sync permit; after `until` it is synced without one.
-    Queued {
-        until: Instant,
-    },
 }
 
 enum LogHandle {
@@ -95,9 +90,8 @@ impl LogState {
             synced_end_offset,
             unsynced_bytes: 0,
             dirty_since: None,
-            has_unsynced_small_write: false,
-            scheduler_state: SchedulerState::Unqueued,
-            roll_attempted: false,
+            journal_at: None,
+            is_prepared: false,
             stalled_writes: VecDeque::new(),
             retry_at: None,
             timer: None,
@@ -174,19 +168,19 @@ impl LogState {
         Ok(Some(reader))
     }
 
-    /// Whether a write needs a segment roll first. Returns true at most once per write.
-    pub(super) fn needs_roll(&mut self, write: &Write, now_ms: i64) -> bool {
-        let (LogHandle::Open(log), Some(first), None) = (&self.log, write.frames.first(), write.truncate_from) else {
+    /// Whether a write starts with a segment roll or a truncation, which block on the disk. Returns true
+    /// at most once per write.
+    pub(super) fn needs_preparation(&mut self, write: &Write, now_ms: i64) -> bool {
+        let (LogHandle::Open(log), Some(first), None) = (&self.log, write.frames.first(), write.hard_state) else {
             return false;
         };
-        let should_roll = !self.roll_attempted && log.needs_roll(first, now_ms);
-        self.roll_attempted |= should_roll;
-        should_roll
+        let is_needed = !self.is_prepared && (write.truncate_from.is_some() || log.needs_roll(first, now_ms));
+        self.is_prepared |= is_needed;
+        is_needed
     }
 
     /// Appends a write; no earlier write may be stalled. Its hard state is made durable before the
-    /// frames are written. Usually an earlier write has already synced it, along with that of all
-    /// other groups that changed at the same time.
+    /// frames are written. It still has one only if saving it along with the others has failed.
     pub(super) fn append(
         &mut self,
         write: &Write,
@@ -194,11 +188,9 @@ impl LogState {
         hard_states: &SharedHardStateStore,
     ) -> Result<(), Error> {
         if let Some(hard_state) = write.hard_state {
-            let mut hard_states = hard_states.lock();
-            hard_states.record(self.group, hard_state);
-            hard_states.sync()?;
+            hard_states.save([(self.group, hard_state)])?;
         }
-        self.roll_attempted = false;
+        self.is_prepared = false;
         if let Some(log) = self.log() {
             if let Some(index) = write.truncate_from {
                 log.truncate_from(index)?;
@@ -207,9 +199,11 @@ impl LogState {
         }
         self.unsynced_bytes += write.frames.iter().map(|frame| frame.len() as u64).sum::<u64>();
         self.last_written_ready = write.ready_number;
-        self.dirty_since.get_or_insert_with(Instant::now);
         if !write.can_defer_sync {
             self.last_sync_requested_ready = write.ready_number;
+        } else if self.dirty_since.is_none() {
+            let now = Instant::now();
+            (self.dirty_since, self.journal_at) = (Some(now), Some(now + RELAXED_JOURNAL_DELAY));
         }
         Ok(())
     }
@@ -237,13 +231,6 @@ impl LogState {
         self.is_stalled() && self.retry_at.is_none_or(|at| at <= now)
     }
 
-    /// Whether everything is synced and nothing is pending.
-    pub(super) fn is_clean(&self) -> bool {
-        self.last_written_ready == self.last_synced_ready
-            && self.stalled_writes.is_empty()
-            && self.syncing_ready.is_none()
-    }
-
     pub(super) fn set_close_reason(&mut self, close_reason: CloseReason) {
         self.close_reason = Some(close_reason);
     }
@@ -261,38 +248,53 @@ impl LogState {
         match (self.retry_at, self.syncing_ready) {
             _ if self.is_offloaded() || self.is_offline() => None,
             (Some(at), _) if self.is_stalled() => Some(at),
-            (_, None) => {
-                let due = self.dirty_since?.checked_add(self.flush.interval);
-                match self.scheduler_state {
-                    SchedulerState::Queued { until } if self.last_sync_requested_ready > self.last_synced_ready => {
-                        Some(until)
-                    }
-                    SchedulerState::Queued { until } => due.map(|due| due.max(until)),
-                    SchedulerState::Unqueued => due,
-                }
-            }
+            (_, None) => self.journal_at.into_iter().chain(self.flush_deadline()).min(),
             _ => None,
         }
     }
 
-    /// Whether a sync is due and none is running.
-    pub(super) fn needs_sync(&self, now: Instant) -> bool {
-        self.syncing_ready.is_none() && self.last_written_ready != self.last_synced_ready && self.is_due(now)
+    fn flush_deadline(&self) -> Option<Instant> {
+        self.dirty_since?.checked_add(self.flush.interval)
     }
 
-    /// Starts a sync of everything written so far, if one is needed.
-    pub(super) fn start_sync(&mut self, now: Instant) -> Result<Option<(u64, SyncRound)>, Error> {
-        if !self.needs_sync(now) {
-            return Ok(None);
+    fn can_sync(&self) -> bool {
+        self.syncing_ready.is_none() && self.last_written_ready != self.last_synced_ready
+    }
+
+    /// Offers the unsynced writes to the journal, if that is due. Returns the last one if it takes them.
+    pub(super) fn journal(&mut self, batch: Option<&mut Batch<'_>>, now: Instant) -> Option<u64> {
+        if !self.can_sync() || (self.journal_at.take_if(|at| *at <= now).is_none() && !self.is_due(now)) {
+            return None;
         }
-        let ready_number = self.last_written_ready;
-        let LogHandle::Open(log) = &mut self.log else { return Ok(None) };
+        let log = self.log()?;
+        if !batch.is_some_and(|batch| log.journal(batch)) {
+            log.require_sync_round();
+            return None;
+        }
+        self.last_synced_ready = self.take_unsynced();
+        Some(self.last_synced_ready)
+    }
+
+    /// Makes a sync of the log's own files due.
+    pub(super) fn on_journal_failed(&mut self) {
+        (self.last_synced_ready, self.last_sync_requested_ready) = (0, self.last_written_ready);
+        self.log().into_iter().for_each(Log::require_sync_round);
+    }
+
+    /// Starts a sync of everything written so far, if one is due and none is running.
+    pub(super) fn start_sync(&mut self, now: Instant) -> Result<Option<(u64, SyncRound)>, Error> {
+        let is_due = self.can_sync() && self.is_due(now);
+        let Some(log) = self.log().filter(|_| is_due) else { return Ok(None) };
         let round = log.start_sync()?;
-        (self.synced_end_offset, self.unsynced_bytes) = (log.end_offset(), 0);
-        self.syncing_ready = Some(ready_number);
-        self.dirty_since = None;
-        self.has_unsynced_small_write = false;
-        Ok(Some((ready_number, round)))
+        self.syncing_ready = Some(self.take_unsynced());
+        Ok(Some((self.last_written_ready, round)))
+    }
+
+    /// Restarts the counts that make a sync due, and returns the last write.
+    fn take_unsynced(&mut self) -> u64 {
+        self.synced_end_offset = self.log().map_or(0, |log| log.end_offset());
+        (self.unsynced_bytes, self.dirty_since, self.journal_at) = (0, None, None);
+        self.last_written_ready
     }
 
     fn is_due(&self, now: Instant) -> bool {
@@ -303,7 +305,7 @@ impl LogState {
         let unsynced_messages = u64::try_from(log.end_offset() - self.synced_end_offset).unwrap_or(0);
         unsynced_messages >= self.flush.messages
             || self.unsynced_bytes >= UNSYNCED_BYTES_MAX
-            || self.deadline().is_some_and(|at| at <= now)
+            || self.flush_deadline().is_some_and(|at| at <= now)
     }
 
     /// Records that the sync up to `ready` has finished. After a failure, the log accepts no more

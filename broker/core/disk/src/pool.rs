@@ -9,20 +9,26 @@
 //! but a thread that yields to idle-priority work may get the CPU back only at the next tick,
 //! milliseconds later. A sleeping thread is woken within microseconds.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::sync_scheduler::SyncScheduler;
-
 type Task = Box<dyn FnOnce() + Send>;
 
-/// Number of threads in each group that does disk I/O. Concurrent syncs let the file system merge
-/// its journal commits; concurrent reads let the disk reorder them.
-const IO_THREADS_PER_GROUP: usize = 4;
+/// Concurrent syncs share the file system's commits and the disk's flushes, so there can be many on any
+/// machine. Threads start as they are needed.
+const SYNC_THREADS_MIN: usize = 64;
+const IO_THREADS_PER_CORE: usize = 4;
+
+/// Maximum time a background read waits for the journal, which may never let up, and how often it polls.
+const READ_WAIT_MAX: Duration = Duration::from_millis(2);
+const READ_POLL_INTERVAL: Duration = Duration::from_micros(50);
 
 /// The sync, I/O and compute threads. Cheap to clone; `stop` shuts them down.
 #[derive(Debug, Clone)]
@@ -30,17 +36,19 @@ pub struct Pool {
     sync_workers: Arc<WorkerGroup>,
     io_workers: Arc<WorkerGroup>,
     compute_workers: Arc<WorkerGroup>,
-    pub(crate) sync_scheduler: SyncScheduler,
+    is_committing: Arc<AtomicBool>,
+    has_panicked: Arc<AtomicBool>,
 }
 
-/// A few threads that share one queue.
+/// Threads that share one queue.
 #[derive(Debug)]
 struct WorkerGroup {
     queue: Arc<Queue>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 struct Queue {
+    name: &'static str,
+    threads: Mutex<Vec<JoinHandle<()>>>,
     tasks: Mutex<Tasks>,
     /// One for each thread.
     wakeups: Vec<Condvar>,
@@ -49,9 +57,9 @@ struct Queue {
 #[derive(Default)]
 struct Tasks {
     waiting: VecDeque<Task>,
-    /// The sleeping threads. The last one is woken first, so that a light load uses the stack and
+    /// The sleeping threads. The lowest is woken first, so that a light load uses the stack and
     /// the heap of a single thread.
-    idle_threads: Vec<usize>,
+    idle_threads: BTreeSet<usize>,
     /// No more tasks are accepted.
     shutdown: bool,
 }
@@ -61,10 +69,11 @@ impl Pool {
         // At least two, so that one long computation does not block all others.
         let cores = thread::available_parallelism().map_or(2, |cores| cores.get().max(2));
         Ok(Pool {
-            sync_workers: Arc::new(WorkerGroup::start("sync", IO_THREADS_PER_GROUP)?),
-            io_workers: Arc::new(WorkerGroup::start("disk", IO_THREADS_PER_GROUP)?),
+            sync_workers: Arc::new(WorkerGroup::start("sync", SYNC_THREADS_MIN.max(IO_THREADS_PER_CORE * cores))?),
+            io_workers: Arc::new(WorkerGroup::start("disk", IO_THREADS_PER_CORE * cores)?),
             compute_workers: Arc::new(WorkerGroup::start("compute", cores)?),
-            sync_scheduler: SyncScheduler::default(),
+            is_committing: Arc::default(),
+            has_panicked: Arc::default(),
         })
     }
 
@@ -76,9 +85,32 @@ impl Pool {
     /// On a background thread, waits until a disk read would not delay a sync that a client is
     /// waiting for.
     pub fn wait_before_background_read(&self) {
-        if crate::background::is_background_thread() {
-            self.sync_scheduler.wait_for_small_syncs();
+        let deadline = Instant::now() + READ_WAIT_MAX;
+        while crate::background::is_background_thread()
+            && self.is_committing.load(Ordering::Relaxed)
+            && Instant::now() < deadline
+        {
+            thread::sleep(READ_POLL_INTERVAL);
         }
+    }
+
+    /// Runs a commit of the journal, which background reads wait for.
+    pub(crate) fn before_background_reads<R>(&self, commit: impl FnOnce() -> R) -> R {
+        self.is_committing.store(true, Ordering::Relaxed);
+        let result = commit();
+        self.is_committing.store(false, Ordering::Relaxed);
+        result
+    }
+
+    /// Starts a thread of its own, whose panic counts as one of the pool.
+    pub(crate) fn spawn_watched(
+        &self,
+        name: String,
+        run: impl FnOnce() + Send + 'static,
+    ) -> std::io::Result<JoinHandle<()>> {
+        let has_panicked = self.has_panicked.clone();
+        let run = move || _ = has_panicked.fetch_or(catch_unwind(AssertUnwindSafe(run)).is_err(), Ordering::Relaxed);
+        thread::Builder::new().name(name).spawn(run)
     }
 
     /// Runs a task on the I/O threads: opening, deleting or reading. After `stop` it is dropped.
@@ -93,8 +125,11 @@ impl Pool {
 
     /// Whether a thread has panicked. A caller waiting for that thread's task would wait forever.
     pub fn has_panicked(&self) -> bool {
-        let has_exited = |group: &WorkerGroup| group.threads.lock().iter().any(JoinHandle::is_finished);
-        has_exited(&self.sync_workers) || has_exited(&self.io_workers) || has_exited(&self.compute_workers)
+        let has_exited = |group: &WorkerGroup| group.queue.threads.lock().iter().any(JoinHandle::is_finished);
+        self.has_panicked.load(Ordering::Relaxed)
+            || has_exited(&self.sync_workers)
+            || has_exited(&self.io_workers)
+            || has_exited(&self.compute_workers)
     }
 
     /// Finishes the queued tasks, then stops the threads.
@@ -106,24 +141,18 @@ impl Pool {
 }
 
 impl WorkerGroup {
-    fn start(name: &str, threads: usize) -> std::io::Result<WorkerGroup> {
-        let wakeups = (0..threads).map(|_| Condvar::new()).collect();
-        let queue = Arc::new(Queue { tasks: Mutex::default(), wakeups });
-        let threads = (0..threads)
-            .map(|thread_index| {
-                let queue = queue.clone();
-                let run = move || std::iter::from_fn(|| queue.next(thread_index)).for_each(|task| task());
-                thread::Builder::new().name(format!("leat-{name}-{thread_index}")).spawn(run)
-            })
-            .collect::<Result<_, _>>()?;
-        Ok(WorkerGroup { queue, threads: Mutex::new(threads) })
+    fn start(name: &'static str, threads_max: usize) -> std::io::Result<WorkerGroup> {
+        let wakeups = (0..threads_max).map(|_| Condvar::new()).collect();
+        let queue = Arc::new(Queue { name, threads: Mutex::default(), tasks: Mutex::default(), wakeups });
+        queue.add_thread()?;
+        Ok(WorkerGroup { queue })
     }
 
     fn run(&self, task: Task) {
         let mut tasks = self.queue.tasks.lock();
         if !tasks.shutdown {
             tasks.waiting.push_back(task);
-            let idle_thread = tasks.idle_threads.pop();
+            let idle_thread = tasks.idle_threads.pop_first();
             drop(tasks);
             if let Some(thread_index) = idle_thread {
                 self.queue.wakeups[thread_index].notify_one();
@@ -136,19 +165,38 @@ impl WorkerGroup {
         for wakeup in &self.queue.wakeups {
             wakeup.notify_one();
         }
-        for thread in self.threads.lock().drain(..) {
+        let threads = std::mem::take(&mut *self.queue.threads.lock());
+        for thread in threads {
             let _ = thread.join();
         }
     }
 }
 
 impl Queue {
+    /// Each thread starts the next before its first task, so that one is always spare. A caller does
+    /// not, because the new thread would inherit its priority.
+    fn add_thread(self: &Arc<Self>) -> std::io::Result<()> {
+        let mut threads = self.threads.lock();
+        let (queue, index) = (self.clone(), threads.len());
+        if index == self.wakeups.len() || self.tasks.lock().shutdown {
+            return Ok(());
+        }
+        let run = move || {
+            let mut tasks = std::iter::from_fn(|| queue.next(index)).peekable();
+            if let Some(Err(error)) = tasks.peek().map(|_| queue.add_thread()) {
+                tracing::warn!(%error, "cannot start another {} thread", queue.name);
+            }
+            tasks.for_each(|task| task());
+        };
+        threads.push(thread::Builder::new().name(format!("leat-{}-{index}", self.name)).spawn(run)?);
+        Ok(())
+    }
+
     /// Waits for a task; `None` once the queue is empty and shut down.
     fn next(&self, thread_index: usize) -> Option<Task> {
         let mut tasks = self.tasks.lock();
         while tasks.waiting.is_empty() && !tasks.shutdown {
-            // `parking_lot` has no spurious wakeups, so no thread is listed twice.
-            tasks.idle_threads.push(thread_index);
+            tasks.idle_threads.insert(thread_index);
             self.wakeups[thread_index].wait(&mut tasks);
         }
         tasks.waiting.pop_front()
@@ -176,7 +224,8 @@ mod tests {
             let (barrier, (sender, ids)) = (Arc::new(Barrier::new(concurrency)), mpsc::channel());
             let mut used = HashSet::new();
             for _ in 0..5 {
-                while group.queue.tasks.lock().idle_threads.len() < 4 {
+                let started = group.queue.threads.lock().len();
+                while group.queue.tasks.lock().idle_threads.len() < started {
                     thread::sleep(Duration::from_millis(1));
                 }
                 for _ in 0..concurrency {
@@ -198,7 +247,7 @@ mod tests {
         let pool = Pool::start().unwrap();
         let gate = Arc::new(Mutex::new(()));
         let gate_guard = gate.lock();
-        for _ in 0..10 * IO_THREADS_PER_GROUP {
+        for _ in 0..2 * pool.io_workers.queue.wakeups.len() {
             let gate = gate.clone();
             pool.spawn(move || drop(gate.lock()));
         }

@@ -3,7 +3,7 @@
 //! Large writes are deferred while other logs have small ones, and run one at a time, so that a
 //! high-volume client does not delay the others. Commands for the same log are never reordered.
 //!
-//! The thread never waits for a data sync ([`sync`]). To roll, delete or replace segments, it lends
+//! The thread never waits for a data sync ([`sync`]). To roll, truncate, delete or replace segments, it lends
 //! the log to the pool, and only commands for that log wait. When idle, it sleeps immediately, for
 //! the reason given in `pool`.
 
@@ -19,19 +19,20 @@ use std::time::Instant;
 
 use foldhash::HashMap;
 use leat_replica::Write;
-use leat_storage::{Checkpoint, Env, Error, GroupId};
+use leat_storage::{Checkpoint, Env, Error, GroupId, Journal};
 
 use self::command::Command;
 use super::command_queue::CommandQueue;
-use super::log_state::{CloseReason, LogState, SchedulerState};
+use super::log_state::{CloseReason, LogState};
+use super::outbox::{EventSink, Outbox};
 use super::{FlushPolicy, Job, LogSource, Metrics, Pool, SharedHardStateStore, Slot, WriterEvent};
 
 /// A write of at most this many bytes is small enough for its frame to be included in a `Written`
 /// event.
 const SMALL_WRITE_BYTES: usize = 4 << 10;
 
-/// Delivers events from the write thread and the pool to a shard.
-pub type EventSink = Arc<dyn Fn(WriterEvent) + Send + Sync>;
+/// Large writes that are waiting share a sync up to this size. Their memory is held until then.
+const LARGE_WRITES_PER_SYNC_BYTES: usize = 8 << 20;
 
 /// The handle of a write thread.
 #[derive(Debug)]
@@ -51,18 +52,25 @@ impl Writer {
     ) -> std::io::Result<Writer> {
         let commands = CommandQueue::new();
         let queue = commands.clone();
-        let guard = PanicGuard(report.clone());
+        let outbox = Outbox::new(report);
+        let guard = PanicGuard(outbox.clone());
         let run = move || {
             let _guard = guard;
-            WriteLoop::new(env, hard_states, pool, metrics, report, queue).run();
+            WriteLoop::new(env, hard_states, pool, metrics, outbox, queue).run();
         };
         let thread = thread::Builder::new().name(format!("leat-write-{shard}")).spawn(run)?;
         Ok(Writer { commands, thread: Some(thread) })
     }
 
-    /// Queues a job. The queue is bounded by the limit on clients' in-flight bytes.
+    /// Queues a job, which may not start before [`Writer::wake`]. The queue is bounded by the limits
+    /// on the bytes of clients and of leaders.
     pub fn send(&self, job: Job) {
-        self.commands.send(Command::Job(job));
+        self.commands.push(Command::Job(job));
+    }
+
+    /// Starts the queued jobs.
+    pub fn wake(&self) {
+        self.commands.wake();
     }
 
     /// Waits for the thread, after `Stop`.
@@ -74,12 +82,12 @@ impl Writer {
 }
 
 /// Stops the shard if the write thread panics, since the shard cannot work without it.
-struct PanicGuard(EventSink);
+struct PanicGuard(Outbox);
 
 impl Drop for PanicGuard {
     fn drop(&mut self) {
         if thread::panicking() {
-            (self.0)(WriterEvent::Stopped);
+            self.0.send([WriterEvent::Stopped]);
         }
     }
 }
@@ -89,7 +97,10 @@ struct WriteLoop {
     hard_states: SharedHardStateStore,
     pool: Pool,
     metrics: Metrics,
-    report: EventSink,
+    journal: Option<Arc<Journal>>,
+    outbox: Outbox,
+    /// Whether the outbox has an event that must not wait for the next sync.
+    has_awaited_event: bool,
     commands: CommandQueue<Command>,
     /// Commands that were received from the queue but not yet executed.
     pending: VecDeque<Command>,
@@ -102,12 +113,9 @@ struct WriteLoop {
     /// The `Stop` command, if it arrived while logs were lent.
     stop: Option<Command>,
     slots: HashMap<Slot, LogState>,
-    /// Slots with an unsynced or stalled write, or a running sync.
-    dirty_slots: BTreeSet<Slot>,
-    /// The dirty slots that may need attention now. The others can be very numerous if their syncs
-    /// are delayed.
-    slots_to_poll: BTreeSet<Slot>,
-    /// The deadlines of the other dirty slots.
+    /// The slots that may need a sync or a retry now, perhaps more than once.
+    slots_to_poll: Vec<Slot>,
+    /// The deadlines of the other slots, which can be very numerous if their syncs are delayed.
     timers: BTreeSet<(Instant, Slot)>,
 }
 
@@ -117,15 +125,17 @@ impl WriteLoop {
         hard_states: SharedHardStateStore,
         pool: Pool,
         metrics: Metrics,
-        report: EventSink,
+        outbox: Outbox,
         commands: CommandQueue<Command>,
     ) -> WriteLoop {
         WriteLoop {
+            journal: env.journal(),
             env,
             hard_states,
             pool,
             metrics,
-            report,
+            outbox,
+            has_awaited_event: false,
             commands,
             pending: VecDeque::new(),
             deferred: VecDeque::new(),
@@ -133,8 +143,7 @@ impl WriteLoop {
             lent_logs: BTreeMap::new(),
             stop: None,
             slots: HashMap::default(),
-            dirty_slots: BTreeSet::new(),
-            slots_to_poll: BTreeSet::new(),
+            slots_to_poll: Vec::new(),
             timers: BTreeSet::new(),
         }
     }
@@ -151,7 +160,7 @@ impl WriteLoop {
 
     /// Executes all pending commands, so that one sync per log covers them. Returns true on `Stop`.
     fn process_pending(&mut self) -> bool {
-        let mut written_slots = BTreeSet::new();
+        let (mut written_slots, mut written_bytes) = (Vec::new(), 0);
         loop {
             self.receive();
             while let Some(command) = self.pending.pop_front() {
@@ -163,8 +172,11 @@ impl WriteLoop {
                 self.slots_to_poll.append(&mut written_slots);
                 return false;
             };
-            // Logs with small writes are synced in the meantime; logs with large writes are synced
-            // once all deferred commands have run.
+            if written_bytes >= LARGE_WRITES_PER_SYNC_BYTES {
+                self.slots_to_poll.append(&mut written_slots);
+                written_bytes = 0;
+            }
+            written_bytes += command.bytes();
             self.slots_to_poll.retain(|slot| !written_slots.contains(slot));
             self.poll_slots();
             let slot = command.slot();
@@ -184,7 +196,7 @@ impl WriteLoop {
     /// Executes one command. Returns true on `Stop`.
     fn execute(&mut self, command: Command) -> bool {
         if let Some(waiting) = command.slot().and_then(|slot| self.lent_logs.get_mut(&slot))
-            && !matches!(command, Command::LogReturned { .. } | Command::SyncGranted { .. })
+            && !matches!(command, Command::LogReturned { .. })
         {
             waiting.push_back(command);
             return false;
@@ -192,11 +204,9 @@ impl WriteLoop {
         match command {
             Command::LogReturned { slot, log, result, done } => self.on_log_returned(slot, log, result, done),
             Command::Job(Job::Stop { .. }) if !self.lent_logs.is_empty() => self.stop = Some(command),
-            Command::SyncGranted { slot, permit } => {
-                if let Some(state) = self.slot(slot) {
-                    state.scheduler_state = SchedulerState::Unqueued;
-                }
-                self.sync(slot, Instant::now(), Some(permit));
+            Command::JournalFailed { slot } => {
+                self.slot(slot).into_iter().for_each(LogState::on_journal_failed);
+                self.slots_to_poll.push(slot);
             }
             Command::SyncFinished { slot, ready_number, round, result } => {
                 self.on_sync_finished(slot, ready_number, round, result)
@@ -210,25 +220,25 @@ impl WriteLoop {
                 return true;
             }
             Command::Trim { slot, offset, applied } => self.trim(slot, offset, applied),
-            Command::IndexSyncFailed { slot, error } => self.take_offline(slot, &error),
+            Command::SyncFailed { slot, error } => self.take_offline(slot, &error),
             Command::Job(job) => self.run_job(job),
         }
         false
     }
 
-    /// Receives the queued commands and records their hard state, so that the first write with a
-    /// vote syncs all votes. When a node fails, every group that it led votes at the same time.
+    /// Receives the queued commands, and saves their hard states with one sync. When a node fails,
+    /// every group that it led votes at the same time.
     fn receive(&mut self) {
         self.commands.drain_into(&mut self.pending);
-        let hard_state_updates = self.pending.iter().filter_map(|command| match command {
-            Command::Job(Job::Write { group, write, .. }) => Some((*group, write.hard_state?)),
+        let votes = self.pending.iter_mut().filter_map(|command| match command {
+            Command::Job(Job::Write { group, write, .. }) => Some((*group, write.hard_state?, write)),
             _ => None,
         });
-        let mut hard_states = None;
-        for (group, hard_state) in hard_state_updates {
-            hard_states.get_or_insert_with(|| self.hard_states.lock()).record(group, hard_state);
+        let votes: Vec<_> = votes.collect();
+        // After an error, each write tries again, and reports it.
+        if !votes.is_empty() && self.hard_states.save(votes.iter().map(|(group, state, _)| (*group, *state))).is_ok() {
+            votes.into_iter().for_each(|(_, _, write)| write.hard_state = None);
         }
-        drop(hard_states);
         if self.deferred.is_empty() && !self.pending.iter().any(Command::is_large) {
             return;
         }
@@ -236,7 +246,7 @@ impl WriteLoop {
             let slot = command.slot();
             // `Stop` runs last.
             if command.is_large()
-                || self.deferred_counts.contains_key(&slot)
+                || (self.deferred_counts.contains_key(&slot) && !matches!(command, Command::SyncFinished { .. }))
                 || (slot.is_none() && !self.deferred.is_empty())
             {
                 *self.deferred_counts.entry(slot).or_default() += 1;
@@ -271,7 +281,7 @@ impl WriteLoop {
             Job::Configure { slot, config, flush } => {
                 if let Some(state) = self.slot(slot) {
                     state.configure(config, flush);
-                    self.slots_to_poll.insert(slot);
+                    self.slots_to_poll.push(slot);
                 }
             }
             Job::Checkpoint { slot, checkpoint, saved } => {
@@ -289,6 +299,15 @@ impl WriteLoop {
 
     fn adopt(&mut self, slot: Slot, log: LogSource, group: GroupId, flush: FlushPolicy) {
         self.slots.insert(slot, LogState::new(log, group, flush));
+        self.watch_log(slot);
+    }
+
+    /// Takes the slot offline when a sync on another thread fails.
+    fn watch_log(&mut self, slot: Slot) {
+        let send = self.commands.weak_sender();
+        if let Some(log) = self.slot(slot).and_then(LogState::log) {
+            log.on_journaled_sync_failure(move |error| send(Command::SyncFailed { slot, error }));
+        }
     }
 
     fn write(&mut self, slot: Slot, group: GroupId, write: Write, now_ms: i64) {
@@ -297,8 +316,8 @@ impl WriteLoop {
             return state.push_stalled(write, now_ms);
         }
         // Ignore an error from creating the log: `try_write` tries again and reports it.
-        if self.create(slot).is_ok() && self.slot(slot).is_some_and(|state| state.needs_roll(&write, now_ms)) {
-            self.roll_segment(slot, now_ms);
+        if self.create(slot).is_ok() && self.slot(slot).is_some_and(|state| state.needs_preparation(&write, now_ms)) {
+            self.prepare_write(slot, write.truncate_from, now_ms);
             if let Some(waiting) = self.lent_logs.get_mut(&slot) {
                 return waiting.push_back(Command::Job(Job::Write { slot, group, write, now_ms }));
             }
@@ -308,40 +327,39 @@ impl WriteLoop {
 
     /// Creates the log if this is its first write.
     fn create(&mut self, slot: Slot) -> Result<(), Error> {
-        let WriteLoop { env, slots, report, .. } = self;
-        if let Some(state) = slots.get_mut(&slot)
-            && let Some(reader) = state.create(env)?
+        if let Some(state) = self.slots.get_mut(&slot)
+            && let Some(reader) = state.create(&self.env)?
         {
-            report(WriterEvent::Created { slot, reader });
+            self.watch_log(slot);
+            self.outbox.send([WriterEvent::Created { slot, reader }]);
         }
         Ok(())
     }
 
     /// Writes now, or queues the write for a retry. Returns false if the write failed.
     fn try_write(&mut self, slot: Slot, write: Write, now_ms: i64) -> bool {
-        self.dirty_slots.insert(slot);
-        self.slots_to_poll.insert(slot);
+        self.slots_to_poll.push(slot);
         let created = self.create(slot);
-        let WriteLoop { env, hard_states, slots, report, .. } = self;
+        let WriteLoop { env, hard_states, slots, outbox, has_awaited_event, .. } = self;
         let Some(state) = slots.get_mut(&slot) else { return false };
         // A follower's records would fill the space that the metadata needs to delete a topic.
         if write.is_follower_write && !env.has_space_for_records() {
             state.requeue_stalled(write, now_ms, false);
-            report(WriterEvent::Full { slot, reason: "the disk is full".into() });
+            outbox.send([WriterEvent::Full { slot, reason: "the disk is full".into() }]);
             return false;
         }
         match created.and_then(|()| state.append(&write, now_ms, hard_states)) {
             Ok(()) => {
-                state.has_unsynced_small_write |= command::is_small(&write);
+                *has_awaited_event |= write.can_defer_sync || !write.is_follower_write;
                 let mut frames = write.frames;
                 let frame = frames.pop().filter(|frame| frames.is_empty() && frame.len() <= SMALL_WRITE_BYTES);
-                report(WriterEvent::Written { slot, ready_number: write.ready_number, frame });
+                outbox.push(WriterEvent::Written { slot, ready_number: write.ready_number, frame });
                 true
             }
             Err(error) if error.is_retryable() => {
                 let has_space = error.is_full() && env.release_reserve();
                 state.requeue_stalled(write, now_ms, has_space);
-                report(WriterEvent::Full { slot, reason: error.to_string().into() });
+                outbox.send([WriterEvent::Full { slot, reason: error.to_string().into() }]);
                 false
             }
             Err(error) => {
@@ -367,7 +385,7 @@ impl WriteLoop {
         let (env, metrics, commands) = (self.env.clone(), self.metrics.clone(), self.commands.clone());
         self.pool.sync(move || {
             if let Err(error) = index_sync.run() {
-                return commands.send(Command::IndexSyncFailed { slot, error });
+                return commands.send(Command::SyncFailed { slot, error });
             }
             match env.with_reserve(|| saver.save(&checkpoint, &file)) {
                 Ok(()) => {
@@ -386,9 +404,8 @@ impl WriteLoop {
         if let Some(state) = self.slot(slot).filter(|state| state.is_syncing()) {
             return state.set_close_reason(reason);
         }
-        self.dirty_slots.remove(&slot);
         let log = self.slots.remove(&slot).and_then(|mut state| state.take_log());
-        let report = self.report.clone();
+        let outbox = self.outbox.clone();
         self.pool.spawn(move || {
             match (log, reason) {
                 (Some(log), CloseReason::Released) => log.release(),
@@ -399,17 +416,18 @@ impl WriteLoop {
                 }
                 (None, _) => {}
             }
-            report(WriterEvent::Closed { slot });
+            outbox.send([WriterEvent::Closed { slot }]);
         });
     }
 
     fn take_offline(&mut self, slot: Slot, error: &Error) {
         let Some(state) = self.slot(slot) else { return };
         state.set_offline();
-        self.dirty_slots.remove(&slot);
-        (self.report)(WriterEvent::Offline { slot, reason: error.to_string().into() });
+        self.outbox.send([WriterEvent::Offline { slot, reason: error.to_string().into() }]);
     }
 }
 
+#[cfg(test)]
+mod power_loss_tests;
 #[cfg(test)]
 mod tests;

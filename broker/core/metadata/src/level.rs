@@ -91,6 +91,10 @@ pub const INTEGRITY_LEVEL: u32 = 5;
 /// Releases that support only lower levels would apply such a declaration to all users.
 pub const QUALIFIED_NAMES_LEVEL: u32 = 6;
 
+/// The level from which small writes are synced through a journal. Releases that support only lower
+/// levels would not replay it.
+pub const JOURNAL_LEVEL: u32 = 6;
+
 /// The range of feature levels that a broker supports; zeros if it has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {

@@ -48,6 +48,8 @@ pub enum Event<T> {
     Message(Box<Message>),
     /// One tick has passed.
     Tick,
+    /// See [`Replica::has_unannounced_commit`](crate::Replica::has_unannounced_commit).
+    AnnounceCommit,
     /// Replaces the list of the group's replicas whose nodes are down.
     Down { replicas: Vec<u64> },
     /// The leader's process has exited. `rank` is this replica's place in the order in which the

@@ -15,6 +15,7 @@ mod backlog;
 mod campaign;
 mod catch_up;
 mod check;
+mod commit_notice;
 mod conf_change;
 #[cfg(test)]
 mod deposed_tests;
@@ -121,6 +122,7 @@ pub struct Replica<T> {
     /// Whether this replica leads and has committed an entry of its own term. Only then does it
     /// know where the committed log ends.
     has_committed_in_term: bool,
+    announced_commit: u64,
     quiescence: Quiescence,
     followers: Followers,
     lagging: Lagging,
@@ -195,6 +197,7 @@ impl<T> Replica<T> {
             max_inflight_msgs: 32,
             check_quorum: true,
             pre_vote: true,
+            skip_bcast_commit: settings.delays_commit_notices,
             ..raft::Config::default()
         };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
@@ -216,6 +219,7 @@ impl<T> Replica<T> {
             pending_proposals: PendingProposals::default(),
             high_watermark: initial.applied_end_offset,
             has_committed_in_term: false,
+            announced_commit: 0,
             quiescence: Quiescence::default(),
             followers: Followers::default(),
             lagging: Lagging::default(),
@@ -414,6 +418,7 @@ impl<T> Replica<T> {
                 }
                 self.flush(effects);
             }
+            Event::AnnounceCommit => self.announce_commit(effects),
             Event::Down { replicas } => {
                 self.set_down(replicas);
                 self.flush(effects);

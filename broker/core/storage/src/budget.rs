@@ -68,6 +68,11 @@ impl OpenFiles {
         (in_use < self.max * PERMITS_PER_SEGMENT).then_some(permit)
     }
 
+    /// Whether the remaining permits should be left to syncs that start at once.
+    pub(crate) fn are_permits_scarce(&self) -> bool {
+        self.permits_in_use.load(Ordering::Relaxed) > self.max * PERMITS_PER_SEGMENT * 3 / 4
+    }
+
     /// Maximum number of open segments.
     pub fn max(&self) -> usize {
         self.max

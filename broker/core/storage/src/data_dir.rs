@@ -14,6 +14,7 @@ use crate::fs::{self, File, Mode};
 use crate::hard_state::HardStateStore;
 use crate::incarnations::Incarnations;
 use crate::inventory::Inventory;
+use crate::journal::{self, Journal};
 use crate::log::LogIdentity;
 use crate::ownership::data::{self, DataDirEntry};
 use crate::ownership::{self, partition};
@@ -38,6 +39,7 @@ pub struct DataDir {
     page_cache_intact: bool,
     /// The `boot` file still shows a power loss: see [`DataDir::confirm_boot`].
     is_boot_unconfirmed: bool,
+    journal: Arc<Journal>,
     _lock: DirectoryLock,
 }
 
@@ -140,6 +142,8 @@ impl DataDir {
         if last_boot.as_ref().map_or(!is_new, |(id, _)| id.strip_prefix(SYNC_FAILED_PREFIX) == Some(&boot_id)) {
             env.set_page_cache_suspect();
         }
+        env.set_boot_file(&boot_path);
+        let journal = Journal::recover(env, path)?;
         let page_cache_intact = last_boot.is_some_and(|(id, clean)| id == boot_id || clean);
         let dir = Self {
             env: env.clone(),
@@ -149,10 +153,10 @@ impl DataDir {
             boot_id,
             page_cache_intact,
             is_boot_unconfirmed: !page_cache_intact && !is_new && !env.is_page_cache_suspect(),
+            journal,
             _lock: lock,
         };
         dir.mark_running()?;
-        env.set_boot_file(&boot_path);
         dir.remove_leftovers()?;
         Ok(dir)
     }
@@ -179,6 +183,28 @@ impl DataDir {
     /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// The directory's journal. Opening the directory has replayed it.
+    pub fn journal(&self) -> &Arc<Journal> {
+        &self.journal
+    }
+
+    /// For tools that read logs without opening their data directory.
+    pub fn warn_if_not_replayed(env: &Env, path: &Path) {
+        if Self::needs_replay(env, path) {
+            tracing::warn!(
+                directory = %path.display(),
+                "the last records may be only in the journal, so logs can look shorter or torn; a broker's start replays it"
+            );
+        }
+    }
+
+    /// Whether the logs of a directory may lack entries until it is next opened, because only its
+    /// journal has them. Read-only.
+    pub fn needs_replay(env: &Env, path: &Path) -> bool {
+        let last_boot_id = load_boot(&*env.fs, &path.join("boot")).ok().flatten().map(|(id, _)| id);
+        journal::files::has_data(env, path) && last_boot_id != env.fs.boot_id(path).ok()
     }
 
     /// The id of this node's cluster.
@@ -222,6 +248,7 @@ impl DataDir {
     /// Call this once the consequences of a power loss are on stable storage. Until then, every
     /// start finds that [`DataDir::same_boot`] is false.
     pub fn confirm_boot(&mut self) -> Result<()> {
+        self.journal.confirm_loss()?;
         if std::mem::take(&mut self.is_boot_unconfirmed) { self.mark_running() } else { Ok(()) }
     }
 
@@ -236,6 +263,7 @@ impl DataDir {
     /// Marks the shutdown as clean. Call it last, after every log is closed and all hard state is
     /// synced.
     pub fn close(self) -> Result<()> {
+        self.journal.close()?;
         self.write_boot_file(true)
     }
 

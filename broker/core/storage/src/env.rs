@@ -3,11 +3,15 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
+
+use parking_lot::Mutex;
 
 use crate::budget::OpenFiles;
+use crate::error::Result;
 use crate::fs::{FencedFs, Fs, RealFs};
 use crate::hard_state::GroupId;
+use crate::journal::Journal;
 use crate::ownership;
 use crate::remote::cache::Cache;
 use crate::remote::{CacheStats, Chunk, ChunkSource};
@@ -24,6 +28,7 @@ pub struct Env {
     append_syncs: Arc<AtomicU64>,
     page_cache: Arc<PageCacheState>,
     pub(crate) reserve: Arc<Reserve>,
+    journal: Arc<Mutex<Weak<Journal>>>,
     remote_cache: Arc<OnceLock<Arc<Cache>>>,
 }
 
@@ -53,8 +58,26 @@ impl Env {
             append_syncs: Arc::default(),
             page_cache: Arc::default(),
             reserve: Arc::default(),
+            journal: Arc::default(),
             remote_cache: Arc::default(),
         }
+    }
+
+    /// The journal of the open data directory.
+    pub fn journal(&self) -> Option<Arc<Journal>> {
+        self.journal.lock().upgrade()
+    }
+
+    pub(crate) fn set_journal(&self, journal: &Arc<Journal>) {
+        *self.journal.lock() = Arc::downgrade(journal);
+    }
+
+    pub(crate) fn detach_from_journal(&self, directory: &Path) -> Result<()> {
+        self.journal().map_or(Ok(()), |journal| journal.detach(directory))
+    }
+
+    pub(crate) fn discard_from_journal(&self, directory: &Path) -> Result<()> {
+        self.journal().map_or(Ok(()), |journal| journal.discard(directory))
     }
 
     /// Whether the page cache may differ from the disk, because a sync failed.

@@ -30,8 +30,9 @@ impl Kind {
     pub(crate) const SCRUB: Self = Self(*b"SCRB");
     pub(crate) const QUARANTINE: Self = Self(*b"QRNT");
     pub(crate) const CONNECTOR_KEYS: Self = Self(*b"CKEY");
+    pub(crate) const JOURNAL: Self = Self(*b"JRNL");
 
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::META,
         Self::CLUSTER,
         Self::BOOT,
@@ -46,6 +47,7 @@ impl Kind {
         Self::SCRUB,
         Self::QUARANTINE,
         Self::CONNECTOR_KEYS,
+        Self::JOURNAL,
     ];
 }
 

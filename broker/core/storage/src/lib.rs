@@ -13,6 +13,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`log`] | [`Log`], the single writer: append, sync, truncate, trim, recovery |
+//! | [`journal`] | one sync for the small appends of all logs |
 //! | [`reader`] | [`LogReader`], for concurrent readers: byte ranges for fetch, entries for Raft, timestamp lookups |
 //! | [`remote`] | chunks in an object store: their list, format and cache |
 //! | [`compact`] | log compaction: retains the latest record of each key |
@@ -47,6 +48,7 @@ pub mod fs;
 pub mod hard_state;
 pub mod incarnations;
 pub mod inventory;
+pub mod journal;
 pub mod log;
 pub mod log_tail;
 mod ownership;
@@ -71,6 +73,7 @@ pub use error::{Error, Result, some_of};
 pub use hard_state::{GroupId, HardState, HardStateStore};
 pub use incarnations::{Incarnation, Incarnations, Provenance};
 pub use inventory::{Inventory, InventoryEntry};
+pub use journal::Journal;
 pub use log::{
     CheckpointFile, Log, LogConfig, LogIdentity, OpenHint, QuarantinedRange, RecoveryReport, Swap, SyncRound,
     SyncTarget,

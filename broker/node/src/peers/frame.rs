@@ -16,6 +16,9 @@ pub(crate) const PEER_FRAME_BYTES_MAX: usize = 160 << 20;
 /// The minimum read size, so that one read returns many small frames.
 const READ_BYTES_MIN: usize = 64 << 10;
 
+/// The rest of a buffer is used for another read if it has this size.
+const SPARE_BYTES_MIN: usize = 8 << 10;
+
 /// The initial allocation for a large frame. Each later step reserves up to seven times the bytes
 /// received so far.
 const INITIAL_RESERVE_BYTES: usize = 1 << 20;
@@ -92,7 +95,10 @@ impl<R: AsyncReadExt + Unpin> FrameReader<R> {
             // Do not read past the end of a large frame: the next frame's bytes would have to be
             // copied out of its buffer.
             let read_limit = (len - self.buffer.len()).max(READ_BYTES_MIN);
-            self.buffer.reserve(read_limit.min(INITIAL_RESERVE_BYTES.max(7 * self.buffer.len())));
+            // Entries share the buffer until they are applied, so `reserve` usually allocates.
+            if self.buffer.capacity() < len.max(SPARE_BYTES_MIN) {
+                self.buffer.reserve(read_limit.min(INITIAL_RESERVE_BYTES.max(7 * self.buffer.len())));
+            }
             if self.stream.read_buf(&mut (&mut self.buffer).limit(read_limit)).await? == 0 {
                 return match allow_eof && self.buffer.is_empty() {
                     true => Ok(false),

@@ -14,6 +14,7 @@
 //! direction. Delivery is unreliable: Raft retransmits, and a lost call returns an error to its
 //! caller. While a link is broken, its connections pass through a third broker (`probe`, `relay`).
 
+mod append_budget;
 mod bootstrap;
 mod congestion;
 mod control;
@@ -52,6 +53,7 @@ use leat_storage::GroupId;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+pub use self::append_budget::{AppendBudget, AppendPermit};
 pub use self::bootstrap::{DiscoveryConfig, Membership, find_cluster, new_cluster_id, unregistered_message};
 pub use self::encryption::Encryption;
 pub use self::handshake::HandshakeError;
@@ -419,6 +421,7 @@ impl Peers {
         let local_groups = corrupt_groups.get(&self.local.node_id).into_iter().flatten();
         let corrupt_groups = local_groups.take(REPORTED_CORRUPT_LOGS_MAX).map(|&group| group.into()).collect();
         let incarnation = self.local.incarnation_tracker.local(self.local.node_id);
+        let disk_speed = self.disk_speed(self.local.node_id);
         Ping {
             is_disk_stalled: self.is_disk_stalled(self.local.node_id),
             corrupt_groups,
@@ -426,6 +429,8 @@ impl Peers {
             incarnation,
             is_stopping: self.is_stopping(self.local.node_id),
             disk_headroom_bytes: self.disk_headroom(self.local.node_id),
+            sync_ms: disk_speed.map(|speed| speed.sync_ms),
+            is_disk_outlier: disk_speed.is_some_and(|speed| speed.is_outlier),
         }
     }
 
@@ -440,6 +445,7 @@ impl Peers {
             self.local.incarnation_tracker.observe(node, stored_incarnation);
         }
         self.set_disk_headroom(node, ping.disk_headroom_bytes);
+        self.set_disk_speed(node, ping.sync_ms.map(|sync_ms| DiskSpeed { sync_ms, is_outlier: ping.is_disk_outlier }));
         if ping.is_disk_stalled {
             self.set_disk_stalled(node);
         }

@@ -24,7 +24,10 @@ use super::leader_cache::LeaderReport;
 use super::snapshot_transfer::{self, SnapshotSource};
 use super::socket::DetachedSocket;
 use super::wire::{Body, Call, Frame, Leader, Leaders, Purpose, Reply, SnapshotNeeded, SnapshotRequest};
-use super::{HandshakeError, PeerCall, PeerResponse, Peers, SnapshotError, convert, probe, relay, tunnel};
+use super::{
+    AppendBudget, AppendPermit, HandshakeError, PeerCall, PeerResponse, Peers, SnapshotError, convert, probe, relay,
+    tunnel,
+};
 use crate::fence::FenceReason;
 use leat_authorizer::Caller;
 use leat_disk::Pool;
@@ -41,12 +44,15 @@ pub(crate) type Task = Box<dyn FnOnce() + Send>;
 
 type SnapshotReply = oneshot::Sender<Result<SnapshotSource, SnapshotError>>;
 
+type RaftMessageHandler = Box<dyn Fn(GroupId, i32, eraftpb::Message, AppendPermit) + Send + Sync>;
+
 type HandshakeErrorHandler = Box<dyn Fn(IpAddr, &io::Error) + Send + Sync>;
 
 /// The callbacks through which the peer thread dispatches what it receives.
 pub struct PeerCallbacks {
     /// Handles a Raft message for a local replica, given the sending node.
-    pub on_raft_message: Box<dyn Fn(GroupId, i32, eraftpb::Message) + Send + Sync>,
+    pub on_raft_message: RaftMessageHandler,
+    pub append_budget: AppendBudget,
     /// Called when the group's leader no longer has the entries that this node is missing. Receives
     /// the leader and its first index.
     pub on_snapshot_needed: Box<dyn Fn(GroupId, i32, u64) + Send + Sync>,
@@ -302,6 +308,7 @@ async fn read_raft(
 ) -> io::Result<()> {
     let (read_half, _writer) = detached.attach()?.split();
     let mut reader = FrameReader::with_buffer(read_half, buffered);
+    let mut budget = callbacks.append_budget.clone();
     while let Some(frame) = reader.next(PEER_FRAME_BYTES_MAX).await? {
         if peers.is_superseded(node_id, incarnation) {
             break;
@@ -313,9 +320,12 @@ async fn read_raft(
         let header = Frame::decode(frame.header).map_err(|error| invalid(error.to_string()))?;
         match header.body {
             Some(Body::Raft(header)) => {
+                let len = frame.payload.len();
                 let (group, message) =
                     convert::from_wire(header, frame.payload).map_err(|reason| invalid(reason.to_owned()))?;
-                (callbacks.on_raft_message)(group, node_id, message);
+                if let Some(permit) = budget.acquire(if group == GroupId::METADATA { 0 } else { len }).await {
+                    (callbacks.on_raft_message)(group, node_id, message, permit);
+                }
             }
             Some(Body::SnapshotNeeded(SnapshotNeeded { group: Some(group), first_index })) => {
                 (callbacks.on_snapshot_needed)(group.into(), node_id, first_index);

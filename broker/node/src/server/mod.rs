@@ -226,6 +226,9 @@ impl Server {
         self.metrics.broker_mode.set(image.broker_mode(self.node_id) as i64);
         self.quotas.update(&image);
         self.peers.local.cluster_level.store(image.level(), Ordering::Relaxed);
+        if let Some(journal) = self.env.journal().filter(|_| image.level() >= leat_metadata::JOURNAL_LEVEL) {
+            journal.enable();
+        }
         self.image.store(Arc::new(image));
         let mut recent = self.outcomes.lock();
         recent.insert(index, outcomes);

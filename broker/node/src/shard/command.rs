@@ -16,7 +16,7 @@ use super::hold::HoldCommand;
 use super::lag::Lag;
 use super::open::{OpenError, OpenedPartition};
 use crate::partition::{Partition, State};
-use crate::peers::LiveNodes;
+use crate::peers::{AppendPermit, LiveNodes};
 use leat_disk::{Slot, WriterEvent};
 
 /// The reply handle of a proposal. Holds the request's memory permit until the proposal completes.
@@ -105,6 +105,7 @@ pub enum ReplicaCommand {
     /// A message from another replica of the group.
     Peer {
         message: Box<Message>,
+        permit: AppendPermit,
     },
     /// The remote leader no longer has the entries before `first_index`, which this replica is
     /// missing.
@@ -178,7 +179,7 @@ pub enum Command {
         slot: Slot,
         result: Box<Result<OpenedPartition, OpenError>>,
     },
-    Disk(WriterEvent),
+    Disk(Vec<WriterEvent>),
     /// A step of the cut of a backup.
     Hold(HoldCommand),
     /// Runs a function on the shard's thread.

@@ -9,7 +9,7 @@ mod removal;
 mod snapshot_fetch;
 mod ticks;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ use self::recovery::RecoveryGuard;
 use super::open::{self, OpenedPartition};
 use super::{Command, ReplicaCommand, ShardContext, StateMachine, Ticket};
 use crate::partition::{NO_LEADER, Partition, State};
-use crate::peers::{LeaderReport, Links, LiveNodes, Peers};
+use crate::peers::{AppendPermit, LeaderReport, Links, LiveNodes, Peers};
 use crate::verification::RemovalCheck;
 use leat_disk::{Job, Slot, Writer, WriterEvent};
 
@@ -94,6 +94,8 @@ pub(super) struct OpenReplica {
     /// The Raft `Ready` number of the last write that awaits its sync, and the time since which no
     /// sync has completed.
     unsynced: Option<(u64, Instant)>,
+    /// The memory of a leader's entries, by the `Ready` whose sync frees it.
+    append_permits: VecDeque<(u64, AppendPermit)>,
     machine: Option<Box<dyn StateMachine>>,
     /// The index of the last entry that a saved checkpoint covers.
     checkpoint_index: u64,
@@ -185,6 +187,7 @@ impl ReplicaDriver {
             removal_check: None,
             reads_in_flight: BTreeSet::new(),
             unsynced: None,
+            append_permits: VecDeque::new(),
             machine,
             checkpoint_index,
             bytes_since_checkpoint,
@@ -225,6 +228,20 @@ impl ReplicaDriver {
         if let Phase::Open(open_replica) = &mut self.phase {
             open_replica.replica.step(event, &mut self.effects);
         }
+    }
+
+    pub(super) fn on_message(&mut self, message: Box<raft::eraftpb::Message>, permit: AppendPermit) {
+        let Phase::Open(open_replica) = &mut self.phase else { return };
+        let earlier_writes = self.effects.writes.len();
+        open_replica.replica.step(Event::Message(message), &mut self.effects);
+        if let Some(write) = self.effects.writes[earlier_writes..].last_mut().filter(|_| !permit.is_empty()) {
+            write.can_defer_sync &= !permit.is_scarce;
+            open_replica.append_permits.push_back((write.ready_number, permit));
+        }
+    }
+
+    pub(super) fn has_unannounced_commit(&self) -> bool {
+        matches!(&self.phase, Phase::Open(open_replica) if open_replica.replica.has_unannounced_commit())
     }
 
     /// Joins the Raft group, if the partition has other replicas. The preferred leader campaigns
@@ -526,6 +543,7 @@ impl ReplicaDriver {
             }
             WriterEvent::Synced { ready_number, .. } => {
                 if let Phase::Open(open_replica) = &mut self.phase {
+                    while open_replica.append_permits.pop_front_if(|(number, _)| *number <= ready_number).is_some() {}
                     let still_unsynced = open_replica.unsynced.filter(|(last_ready, _)| *last_ready > ready_number);
                     open_replica.unsynced = still_unsynced.map(|(last_ready, _)| (last_ready, Instant::now()));
                 }

@@ -58,6 +58,9 @@ const COMMAND_BATCH_MAX: usize = 512;
 /// descriptors.
 const OPEN_RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
+/// Followers learn of commits after at most this time, for many groups with one write.
+const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(10);
+
 /// A standalone broker needs ticks only to repair corrupt logs and to update the inventory.
 const STANDALONE_TICK: Duration = Duration::from_secs(1);
 
@@ -103,6 +106,8 @@ pub struct Shard {
     next_slot: Slot,
     slot_by_group: HashMap<GroupId, Slot>,
     dirty_slots: Vec<Slot>,
+    /// The leaders whose followers may not know of their last commit, perhaps more than once.
+    unannounced_slots: Vec<Slot>,
     /// The slots of the replicas that need Raft ticks. Most partitions are quiescent and need none.
     ticking_slots: Vec<Slot>,
     /// How many of them had a lagging follower at the last tick.
@@ -134,9 +139,9 @@ impl Shard {
             context.hard_states.clone(),
             context.pool.clone(),
             context.metrics.disk_metrics(),
-            Arc::new(move |event| {
+            Box::new(move |events| {
                 // The shard outlives its write thread.
-                let _ = event_sender.send(Command::Disk(event));
+                let _ = event_sender.send(Command::Disk(events));
             }),
         )?;
         let progress = Arc::new(AtomicU64::new(0));
@@ -160,6 +165,7 @@ impl Shard {
             next_slot: 0,
             slot_by_group: HashMap::default(),
             dirty_slots: Vec::new(),
+            unannounced_slots: Vec::new(),
             ticking_slots: Vec::new(),
             lagging_groups: 0,
         };
@@ -173,6 +179,8 @@ impl Shard {
         let period = if is_clustered { Duration::from_millis(leat_replica::TICK_MS) } else { STANDALONE_TICK };
         let mut ticker = ticker::Ticker::new(period);
         let mut stop_reply: Option<oneshot::Sender<()>> = None;
+        let mut notice_timer = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
+        let mut is_notice_scheduled = false;
         loop {
             tokio::select! {
                 count = self.inbox.recv_many(&mut commands, COMMAND_BATCH_MAX) => {
@@ -181,6 +189,10 @@ impl Shard {
                     }
                 }
                 () = ticker.due() => ticker.enqueue(self.inbox.len()),
+                () = &mut notice_timer, if is_notice_scheduled => {
+                    is_notice_scheduled = false;
+                    self.announce_commits();
+                }
             }
             let count = commands.len();
             for command in commands.drain(..) {
@@ -191,7 +203,7 @@ impl Shard {
                         let checkpoints = self.final_checkpoints();
                         self.writer.send(Job::Stop { checkpoints });
                     }
-                    Command::Disk(WriterEvent::Stopped) => {
+                    Command::Disk(events) if matches!(events.last(), Some(WriterEvent::Stopped)) => {
                         self.writer.join();
                         self.closing_partitions.iter().for_each(|(partition, applied)| {
                             log_inventory::record_log(&self.context, partition, *applied);
@@ -216,6 +228,10 @@ impl Shard {
                 }
                 self.flush();
             });
+            self.writer.wake();
+            if !self.unannounced_slots.is_empty() && !std::mem::replace(&mut is_notice_scheduled, true) {
+                notice_timer.as_mut().reset(tokio::time::Instant::now() + COMMIT_NOTICE_DELAY);
+            }
             self.progress.fetch_add(1, Ordering::Relaxed);
             if count == COMMAND_BATCH_MAX {
                 // The connections on this thread must not wait for the whole backlog.
@@ -255,7 +271,7 @@ impl Shard {
             Command::PlacementChanged { partition } => self.on_placement_changed(&partition),
             Command::Delete { partition } => self.delete(&partition),
             Command::Opened { slot, result } => self.on_opened(slot, *result),
-            Command::Disk(event) => self.on_disk_event(event),
+            Command::Disk(events) => events.into_iter().for_each(|event| self.on_disk_event(event)),
             Command::Hold(command) => self.on_hold_command(command),
             Command::Run(run) => run(),
             Command::Stop { .. } => {}
@@ -407,7 +423,7 @@ impl Shard {
             }
             ReplicaCommand::StartRecovery => driver.step(Event::StartRecovery),
             ReplicaCommand::Peer { .. } if driver.is_suspended => {}
-            ReplicaCommand::Peer { message } => driver.step(Event::Message(message)),
+            ReplicaCommand::Peer { message, permit } => driver.on_message(message, permit),
             ReplicaCommand::Inspect { inspector } => {
                 if let Phase::Open(running) = &driver.phase {
                     inspector(&running.replica);
@@ -449,6 +465,9 @@ impl Shard {
                         sender: &self.sender,
                     },
                 );
+                if driver.has_unannounced_commit() {
+                    self.unannounced_slots.push(slot);
+                }
                 if driver.track_applied_index(&self.context) {
                     self.inventory_updates.slots.push_back(slot);
                 }
@@ -459,6 +478,15 @@ impl Shard {
         }
         if self.hold.is_some() {
             self.advance_hold(&dirty_slots);
+        }
+    }
+
+    fn announce_commits(&mut self) {
+        while let Some(slot) = self.unannounced_slots.pop() {
+            if let Some(driver) = self.slots.get_mut(&slot).filter(|driver| driver.has_unannounced_commit()) {
+                driver.step(Event::AnnounceCommit);
+                self.mark_dirty(slot);
+            }
         }
     }
 

@@ -325,6 +325,8 @@ pub(super) fn settings(context: &ShardContext, partition: &Partition, applies_re
     Settings {
         acks_before_sync: !applies_records && !config.is_durable(),
         applies_records,
+        // Requests wait until every broker has applied a change of the metadata.
+        delays_commit_notices: !applies_records,
         entry_cache_bytes_max: 4 << 20,
         // The same as the amount that Raft keeps in flight to one follower. More would only waste
         // memory.
@@ -350,7 +352,6 @@ pub fn log_config(config: &TopicConfig, partition: i32) -> LogConfig {
         segment_ms: config.roll_ms(u64::from(partition.unsigned_abs()).wrapping_mul(0x9E37_79B9_7F4A_7C15)),
         segment_index_bytes: config.segment_index_bytes,
         index_interval_bytes: config.index_interval_bytes,
-        preallocate: config.preallocate,
     }
 }
 

@@ -156,6 +156,11 @@ impl World {
         if !self.nodes[node_index].pending_reads.is_empty() && self.random.per_mille(300) {
             return self.complete_read(node_index);
         }
+        if self.nodes[node_index].replica.as_ref().is_some_and(Replica::has_unannounced_commit)
+            && self.random.per_mille(300)
+        {
+            return self.event(node_index, Event::AnnounceCommit);
+        }
         match choice {
             0..205 => self.tick(node_index),
             205..590 => self.deliver(),
@@ -185,6 +190,7 @@ impl World {
         let settings = Settings {
             acks_before_sync: self.options.relaxed_durability,
             applies_records: true,
+            delays_commit_notices: true,
             // Small, so that entries for a lagging peer are read back from disk.
             entry_cache_bytes_max: 300,
             unapplied_bytes_max: if self.options.backpressure { 500 } else { 32 << 20 },

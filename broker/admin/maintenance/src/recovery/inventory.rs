@@ -4,9 +4,9 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use leat_metadata::{FORCED_RECOVERY_LEVEL, INTEGRITY_LEVEL};
+use leat_metadata::{FORCED_RECOVERY_LEVEL, INTEGRITY_LEVEL, JOURNAL_LEVEL};
 use leat_replica::ROLLBACK_WARNING;
-use leat_storage::{Error, GroupId, HardState, InventoryEntry, some_of};
+use leat_storage::{Error, GroupId, HardState, InventoryEntry, Journal, some_of};
 
 use leat_node::partition::Partition;
 use leat_node::server::Server;
@@ -85,7 +85,19 @@ pub fn resolve_lost_state(server: &Server) -> Result<(), Error> {
 
 /// Makes the replicas of relaxed topics recover if the page cache was lost: they have acknowledged
 /// records that were only there. Otherwise such a replica could elect one that never had them.
-pub fn mark_unsynced_replicas(server: &Server, is_page_cache_intact: bool) -> Result<(), Error> {
+/// If the journal is lost too, that applies to all replicas.
+pub fn mark_unsynced_replicas(server: &Server, journal: &Journal, is_page_cache_intact: bool) -> Result<(), Error> {
+    let needed_journal = !is_page_cache_intact && server.image().level() >= JOURNAL_LEVEL;
+    if journal.has_lost_writes() || (needed_journal && journal.was_missing()) {
+        let partitions = mark_votes_lost(server, |_| true)?;
+        if partitions > 0 {
+            tracing::error!(
+                partitions,
+                "the journal is damaged or missing, so logs may lack their last records; replicas catch up before they vote"
+            );
+        }
+        return Ok(());
+    }
     let is_only_copy = |it: &Arc<Partition>| !it.is_replicated() && !it.config().is_durable();
     if !is_page_cache_intact && server.partitions.all().iter().any(is_only_copy) {
         tracing::warn!(
@@ -96,21 +108,26 @@ pub fn mark_unsynced_replicas(server: &Server, is_page_cache_intact: bool) -> Re
     if is_page_cache_intact || server.image().level() < INTEGRITY_LEVEL {
         return Ok(());
     }
+    let partitions = mark_votes_lost(server, |it| it.is_replicated() && !it.config().is_durable())?;
+    if partitions > 0 {
+        tracing::warn!(
+            partitions,
+            "the machine stopped uncleanly; replicas with flush.messages above 1 catch up before they vote"
+        );
+    }
+    Ok(())
+}
+
+/// Returns how many of the selected replicas were not recovering yet.
+fn mark_votes_lost(server: &Server, is_selected: impl Fn(&Partition) -> bool) -> Result<usize, Error> {
     let (mut hard_states, mut count) = (server.hard_states.lock(), 0);
-    for partition in server.partitions.all().iter().filter(|it| it.is_replicated() && !it.config().is_durable()) {
+    for partition in server.partitions.all().iter().filter(|it| is_selected(it)) {
         if let Some(stored) = hard_states.get(partition.group).filter(|stored| stored.loss_count().is_none()) {
             hard_states.record(partition.group, HardState::lost(stored.term, 1));
             count += 1;
         }
     }
-    if count == 0 {
-        return Ok(());
-    }
-    tracing::warn!(
-        partitions = count,
-        "the machine stopped uncleanly; replicas with flush.messages above 1 catch up before they vote"
-    );
-    server.env.with_reserve(|| hard_states.sync())
+    server.env.with_reserve(|| hard_states.sync()).map(|()| count)
 }
 
 /// Forgets the partitions that were deleted or moved away while the broker was down. Call this at

@@ -72,7 +72,7 @@ impl Survivor {
         self.image.schemas().max_id()
     }
 
-    /// Reads a data directory without modifying it.
+    /// Reads a data directory. It changes nothing, except that it replays the journal after a power loss.
     ///
     /// # Errors
     /// Fails if the directory is not a broker's data directory, or its metadata can't be read.
@@ -81,6 +81,12 @@ impl Survivor {
         let (cluster_id, node_id) = read_cluster_and_node_id(&env, directory)?;
         let bootstrap = BootstrapInfo::load(&env, directory)?.ok_or_else(|| not_a_data_dir(directory))?;
         let (image, metadata) = read_metadata(&env, &directory.join(dir_name(METADATA_TOPIC, 0)))?;
+        if DataDir::needs_replay(&env, directory)
+            && let Err(error) = DataDir::open(&env, directory, Some(&cluster_id), node_id)
+        {
+            tracing::warn!(%error, "cannot replay the journal");
+        }
+        DataDir::warn_if_not_replayed(&env, directory);
         let mut partitions = Vec::new();
         for topic in image.topics() {
             for (partition, placement) in (0..).zip(&topic.partitions) {

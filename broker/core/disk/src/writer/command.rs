@@ -1,17 +1,11 @@
 //! The commands that a write thread executes.
 
 use bytes::Bytes;
-use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
-use leat_replica::Write;
+use leat_storage::journal::LARGE_WRITE_BYTES;
 use leat_storage::{Error, Log, SyncRound};
 use tokio::sync::oneshot;
 
-use super::SMALL_WRITE_BYTES;
-use crate::sync_scheduler::SyncPermit;
 use crate::{Job, Slot};
-
-/// A write of at least this many bytes counts as large.
-pub(super) const LARGE_WRITE_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(super) enum Command {
@@ -22,10 +16,9 @@ pub(super) enum Command {
         round: SyncRound,
         result: Result<(), Error>,
     },
-    /// The sync scheduler has granted the log a permit.
-    SyncGranted {
+    /// The journal could not commit the log's writes.
+    JournalFailed {
         slot: Slot,
-        permit: SyncPermit,
     },
     /// Continues a trim after its checkpoint was saved.
     Trim {
@@ -41,8 +34,8 @@ pub(super) enum Command {
         result: Result<(), Error>,
         done: Option<oneshot::Sender<()>>,
     },
-    /// A log's indexes could not be synced.
-    IndexSyncFailed {
+    /// A sync for a checkpoint or for the journal has failed.
+    SyncFailed {
         slot: Slot,
         error: Error,
     },
@@ -54,36 +47,21 @@ impl Command {
         match self {
             Command::Job(job) => job.slot(),
             Command::SyncFinished { slot, .. }
-            | Command::SyncGranted { slot, .. }
+            | Command::JournalFailed { slot }
             | Command::Trim { slot, .. }
             | Command::LogReturned { slot, .. }
-            | Command::IndexSyncFailed { slot, .. } => Some(*slot),
+            | Command::SyncFailed { slot, .. } => Some(*slot),
         }
     }
 
-    pub(super) fn is_large(&self) -> bool {
-        let Command::Job(Job::Write { write, .. }) = self else { return false };
-        bytes(write) >= LARGE_WRITE_BYTES
+    pub(super) fn bytes(&self) -> usize {
+        let Command::Job(Job::Write { write, .. }) = self else { return 0 };
+        write.frames.iter().map(Bytes::len).sum()
     }
-}
 
-fn bytes(write: &Write) -> usize {
-    write.frames.iter().map(Bytes::len).sum()
-}
-
-/// Whether the write counts as small: its sync is short and a client is waiting for it. Output of
-/// SQL pipelines counts only up to a few kilobytes, because a lagging pipeline writes many larger
-/// chunks.
-pub(super) fn is_small(write: &Write) -> bool {
-    let bytes = bytes(write);
-    !write.can_defer_sync
-        && (bytes <= SMALL_WRITE_BYTES || (bytes < LARGE_WRITE_BYTES && !write.frames.iter().all(is_from_pipeline)))
-}
-
-/// Whether a pipeline produced the frame. Control entries larger than a few kilobytes hold pipeline
-/// state.
-fn is_from_pipeline(frame: &Bytes) -> bool {
-    BatchHeader::parse(frame).is_ok_and(|header| header.producer_id >= PIPELINE_IDS || header.is_entry())
+    pub(super) fn is_large(&self) -> bool {
+        self.bytes() >= LARGE_WRITE_BYTES
+    }
 }
 
 impl Job {

@@ -16,16 +16,20 @@ impl WriteLoop {
         self.lend(slot, move |log| log.trim_applied(offset, applied), None);
     }
 
-    /// Creates the next segment's files. If that fails, the write that needs them retries and
+    /// Truncates the log, or else creates the next segment's files. If that fails, the write retries and
     /// reports the error.
-    pub(super) fn roll_segment(&mut self, slot: Slot, now_ms: i64) {
-        let roll = move |log: &mut Log| {
-            if let Err(error) = log.roll_segment(now_ms) {
-                tracing::debug!(%error, "could not roll a segment");
+    pub(super) fn prepare_write(&mut self, slot: Slot, truncate_from: Option<u64>, now_ms: i64) {
+        let prepare = move |log: &mut Log| {
+            let result = match truncate_from {
+                Some(index) => log.truncate_from(index),
+                None => log.roll_segment(now_ms),
+            };
+            if let Err(error) = result {
+                tracing::debug!(%error, "could not roll or truncate a segment");
             }
             Ok(())
         };
-        self.lend(slot, roll, None);
+        self.lend(slot, prepare, None);
     }
 
     /// Swaps in a compacted segment. If the log is unusable, `done` is dropped, which notifies
@@ -63,11 +67,11 @@ impl WriteLoop {
         if let Some(state) = self.slot(slot) {
             state.take_back(log);
         }
-        self.slots_to_poll.insert(slot);
+        self.slots_to_poll.push(slot);
         match result {
             Ok(()) => {
                 let (log_start_offset, first_index) = (reader.log_start_offset(), reader.first_index());
-                (self.report)(WriterEvent::Trimmed { slot, log_start_offset, first_index });
+                self.outbox.send([WriterEvent::Trimmed { slot, log_start_offset, first_index }]);
                 // Compaction may have been cancelled.
                 let _ = done.map(|done| done.send(()));
             }

@@ -14,9 +14,7 @@ impl WriteLoop {
     /// Syncs and closes every log. Writes stalled on a full disk were never acknowledged, and are
     /// dropped.
     pub(super) fn stop(mut self) {
-        // A sync's completion can be deferred behind a large write to its log.
-        self.pending.append(&mut self.deferred);
-        while self.dirty_slots.iter().any(|&slot| self.slots.get(&slot).is_some_and(LogState::is_syncing)) {
+        while self.slots.values().any(LogState::is_syncing) {
             match self.pending.pop_front() {
                 Some(Command::SyncFinished { slot, ready_number, round, result }) => {
                     self.on_sync_finished(slot, ready_number, round, result)
@@ -43,7 +41,7 @@ impl WriteLoop {
         drop(task_guard);
         // Nothing is ever sent; this returns when the last task drops its sender.
         let _ = all_tasks_done.recv();
-        (self.report)(WriterEvent::Stopped);
+        self.outbox.send([WriterEvent::Stopped]);
     }
 }
 

@@ -5,17 +5,16 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use leat_protocol::records::entry::{self, EntryKind};
-use leat_protocol::records::{Builder, Compression, PIPELINE_IDS};
 use leat_storage::fs::FaultFs;
 use leat_storage::fs::fault::Call;
+use leat_storage::journal::LARGE_WRITE_BYTES;
 use leat_storage::{HardState, Log, LogConfig, LogIdentity};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::command::LARGE_WRITE_BYTES;
 use super::*;
 
-fn metrics() -> Metrics {
+pub(super) fn metrics() -> Metrics {
     let syncs = prometheus::Histogram::with_opts(prometheus::HistogramOpts::new("syncs", "Syncs."));
     let checkpoints = prometheus::IntCounter::new("checkpoints", "Checkpoints.");
     Metrics { syncs: syncs.expect("a name"), checkpoints: checkpoints.expect("a name") }
@@ -60,15 +59,11 @@ impl Harness {
         let disk = FaultFs::new(directory.path(), 1);
         let hard_states =
             leat_storage::HardStateStore::open(&Env::with_fs(Arc::new(disk.clone())), directory.path(), true);
-        let hard_states = Arc::new(Mutex::new(hard_states.expect("an empty hard state store")));
+        let hard_states = SharedHardStateStore::new(hard_states.expect("an empty hard state store"));
         let commands = CommandQueue::new();
         let events = Arc::new(Mutex::new(Vec::new()));
-        let report: EventSink = {
-            Arc::new({
-                let events = events.clone();
-                move |event| events.lock().push(event)
-            })
-        };
+        let reported = events.clone();
+        let report = Outbox::new(Box::new(move |batch| reported.lock().extend(batch)));
         let pool = Pool::start().expect("threads");
         let mut writer = WriteLoop::new(Env::default(), hard_states, pool, metrics(), report, commands.clone());
         for slot in 0..GROUPS {
@@ -103,6 +98,7 @@ impl Harness {
 
     /// Drains the reported events and returns the slots and ready numbers of the writes among them.
     fn written(&self) -> Vec<(Slot, u64)> {
+        self.writer.outbox.send([]);
         let written = |event| {
             if let WriterEvent::Written { slot, ready_number, .. } = event { Some((slot, ready_number)) } else { None }
         };
@@ -178,48 +174,16 @@ fn a_delayed_sync_runs_at_its_deadline() {
         assert!(!harness.writer.process_pending());
         harness.writer.poll_slots();
     }
-    assert_eq!(harness.writer.dirty_slots.iter().next(), Some(&0), "the other syncs are still delayed");
+    assert!(!harness.writer.slots[&0].is_syncing() && synced(&harness) == [1, 2], "the other sync is still delayed");
 }
 
 #[test]
-fn large_writes_are_synced_after_small_ones_but_do_not_wait_for_ever() {
-    for small_finishes in [true, false] {
-        let mut harness = Harness::new();
-        let small = harness.writer.pool.sync_scheduler.start_small(Instant::now());
-        for slot in [1, 2] {
-            harness.commands.send(write(slot, 1, LARGE_WRITE_BYTES));
-        }
-        assert!(!harness.writer.process_pending());
-        harness.writer.poll_slots();
-        assert!([1, 2].into_iter().all(|slot| harness.writer.slot(slot).is_some_and(|state| !state.is_syncing())));
-        let _blocked = (!small_finishes).then_some(small);
-        while !harness.writer.dirty_slots.is_empty() {
-            harness.commands.wait(harness.writer.timers.first().map(|(at, _)| *at));
-            assert!(!harness.writer.process_pending());
-            harness.writer.poll_slots();
-        }
-    }
-}
-
-#[test]
-fn writes_are_small_if_a_client_waits_for_them() {
-    let is_small = |size: usize, producer_id, can_defer_sync| {
-        let mut batch = Builder::new(Compression::None, None);
-        batch.push(0, None, Some(&vec![0; size]), &[]);
-        batch.set_producer(producer_id, 0, 0);
-        let frames = vec![batch.finish().unwrap()];
-        command::is_small(&Write {
-            ready_number: 1,
-            hard_state: None,
-            truncate_from: None,
-            frames,
-            can_defer_sync,
-            is_follower_write: false,
-        })
-    };
-    assert!(is_small(20_000, 7, false) && !is_small(LARGE_WRITE_BYTES, 7, false));
-    assert!(is_small(100, PIPELINE_IDS, false) && !is_small(20_000, PIPELINE_IDS, false));
-    assert!(!is_small(100, 7, true), "no client waits for the sync of a relaxed topic");
+fn a_backlog_of_large_writes_is_synced_before_its_end() {
+    let mut harness = Harness::new();
+    (0..2).for_each(|slot| harness.commands.send(write(slot, 1, LARGE_WRITES_PER_SYNC_BYTES)));
+    assert!(!harness.writer.process_pending());
+    harness.writer.pool.stop();
+    assert!(harness.events.lock().iter().any(|event| matches!(event, WriterEvent::Synced { slot: 0, .. })));
 }
 
 #[test]
@@ -326,7 +290,6 @@ fn commands_for_a_log_are_never_reordered() {
 
 #[test]
 fn the_writer_stops_if_a_sync_completion_is_queued_after_a_large_write_and_stop() {
-    // The sync's completion is deferred behind the large write, on either side of `Stop`.
     for large_writes_before_stop in [1, 0] {
         let mut harness = Harness::new();
         harness.commands.send(write(0, 1, 0));
@@ -357,7 +320,7 @@ fn an_offline_log_with_unsynced_writes_lets_the_thread_sleep() {
     let flush = FlushPolicy { messages: 1, interval: Duration::ZERO };
     harness.commands.send(Command::Job(Job::Configure { slot: 0, config: LogConfig::default(), flush }));
     harness.commands.send(write(0, 1, 0));
-    harness.commands.send(Command::IndexSyncFailed { slot: 0, error: Error::Offline { reason: "a test".into() } });
+    harness.commands.send(Command::SyncFailed { slot: 0, error: Error::Offline { reason: "a test".into() } });
     assert_eq!(harness.process(), 1);
     harness.writer.poll_slots();
     assert_eq!(harness.writer.timers.first(), None);

@@ -2,7 +2,7 @@
 //! of what was synced.
 //!
 //! After a power loss, unsynced contents may be partly present (any subset of the writes since the
-//! last sync, each torn at a 512-byte sector boundary), and unsynced directory entries revert to an
+//! last sync, or of their 512-byte sectors), and unsynced directory entries revert to an
 //! earlier state. Deterministic for a given seed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +57,8 @@ struct State {
     space: Option<u64>,
     /// Files that cannot be read, as after a media error.
     unreadable: BTreeSet<u64>,
+    /// The end of the paths whose syncs have no effect.
+    ignored_syncs: Option<&'static str>,
 }
 
 /// One directory change. A rename is atomic, as in a journaling file system.
@@ -64,6 +66,8 @@ struct State {
 struct DirChange {
     remove: Option<PathBuf>,
     insert: Option<(PathBuf, u64)>,
+    /// The entries below a renamed directory.
+    moved: Vec<DirChange>,
 }
 
 impl DirChange {
@@ -72,6 +76,7 @@ impl DirChange {
     }
 
     fn apply(&self, names: &mut BTreeMap<PathBuf, u64>) {
+        self.moved.iter().for_each(|change| change.apply(names));
         if let Some(path) = &self.remove {
             names.remove(path);
         }
@@ -128,6 +133,7 @@ impl FaultFs {
             calls_until_halt: None,
             space: None,
             unreadable: BTreeSet::new(),
+            ignored_syncs: None,
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
@@ -146,6 +152,16 @@ impl FaultFs {
     /// From now on files can grow by only this many bytes in total; `None` lifts the limit.
     pub fn set_space(&self, bytes: Option<u64>) {
         self.state.lock().space = bytes;
+    }
+
+    /// Makes the syncs of the files with this suffix do nothing, to show that a test depends on them.
+    pub fn ignore_syncs(&self, suffix: Option<&'static str>) {
+        self.state.lock().ignored_syncs = suffix;
+    }
+
+    /// Whether the process has reached the end that [`FaultFs::halt_after`] has set.
+    pub fn is_halted(&self) -> bool {
+        self.state.lock().calls_until_halt == Some(0)
     }
 
     /// Makes all reads of this file fail, until another file replaces it.
@@ -206,7 +222,10 @@ impl State {
     }
 
     fn change(&mut self, remove: Option<PathBuf>, insert: Option<(PathBuf, u64)>) {
-        let change = DirChange { remove, insert };
+        self.add(DirChange { remove, insert, moved: Vec::new() });
+    }
+
+    fn add(&mut self, change: DirChange) {
         change.apply(&mut self.names);
         self.changes.push(change);
     }
@@ -285,13 +304,20 @@ impl State {
         content
     }
 
-    /// Simulates a torn write: applies only the sectors before a randomly chosen one.
+    /// Simulates a torn write: applies the sectors before a randomly chosen one, or any subset.
     fn tear(&mut self, position: u64, bytes: &[u8], content: &mut Vec<u8>) {
         const SECTOR: u64 = 512;
         let end = position + bytes.len() as u64;
-        let sectors = end.div_ceil(SECTOR) - position / SECTOR;
-        let tear_at = ((position / SECTOR + self.next_random(sectors)) * SECTOR).clamp(position, end);
-        PendingOp::Write(position, bytes[..(tear_at - position) as usize].to_vec()).apply(content);
+        let sectors = position / SECTOR..end.div_ceil(SECTOR);
+        let first_lost = sectors.start + self.next_random(sectors.end - sectors.start);
+        let is_reordered = self.next_random(2) == 0;
+        for sector in sectors {
+            if sector < first_lost || (is_reordered && self.next_random(2) == 0) {
+                let (from, to) = ((sector * SECTOR).max(position), ((sector + 1) * SECTOR).min(end));
+                PendingOp::Write(from, bytes[(from - position) as usize..(to - position) as usize].to_vec())
+                    .apply(content);
+            }
+        }
     }
 }
 
@@ -336,16 +362,12 @@ impl Fs for FaultFs {
         let mut state = self.state.lock();
         fs::rename(from, to)?;
         if to.is_dir() {
-            // Renaming a directory moves every entry below it.
-            let below: Vec<_> =
-                state.names.iter().filter(|(p, _)| p.starts_with(from)).map(|(p, n)| (p.clone(), *n)).collect();
-            for (path, inode) in below {
-                let Ok(rest) = path.strip_prefix(from) else {
-                    continue;
-                };
-                let moved = to.join(rest);
-                state.change(Some(path), Some((moved, inode)));
-            }
+            let moved = state.names.iter().filter_map(|(path, inode)| {
+                let insert = Some((to.join(path.strip_prefix(from).ok()?), *inode));
+                Some(DirChange { remove: Some(path.clone()), insert, moved: Vec::new() })
+            });
+            let change = DirChange { remove: Some(from.to_owned()), insert: None, moved: moved.collect() };
+            state.add(change);
             return Ok(());
         }
         let inode = state.names.get(from).copied().ok_or(io::ErrorKind::NotFound)?;
@@ -478,6 +500,11 @@ impl File for FaultFile {
         let result = self.check_alive(Call::Sync);
         self.fs.check_not_halted()?;
         let mut state = self.fs.state.lock();
+        let has_suffix =
+            |it| state.names.iter().any(|(path, inode)| *inode == self.inode && path.to_string_lossy().ends_with(it));
+        if state.ignored_syncs.is_some_and(has_suffix) {
+            return result;
+        }
         let is_alive = state.process == self.process;
         if let Some(inode) = state.inodes.get_mut(&self.inode).filter(|_| is_alive) {
             let pending = std::mem::take(&mut inode.pending);
@@ -487,10 +514,6 @@ impl File for FaultFile {
             }
         }
         result
-    }
-
-    fn is_overwritten_in_place(&self) -> bool {
-        true
     }
 
     fn allocate(&self, _len: u64) -> io::Result<()> {

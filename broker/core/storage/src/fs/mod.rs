@@ -105,9 +105,6 @@ pub trait File: Debug + Send + Sync {
     fn truncate(&self, len: u64) -> io::Result<()>;
     /// Makes the contents durable, along with the metadata needed to retrieve them.
     fn sync_data(&self) -> io::Result<()>;
-    /// Whether overwrites happen in place (no copy-on-write), so that the file system has no
-    /// metadata to write.
-    fn is_overwritten_in_place(&self) -> bool;
     /// Allocates this many bytes on the disk without writing them. Fails if the file system can't.
     fn allocate(&self, len: u64) -> io::Result<()>;
     /// Drops the file from the page cache, so that reads return what is on disk. The caller must

@@ -8,9 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{
-    Advice, AtFlags, CWD, FallocateFlags, OFlags, StatxFlags, fadvise, fallocate, fstatfs, statvfs, statx,
-};
+use rustix::fs::{Advice, AtFlags, CWD, FallocateFlags, OFlags, StatxFlags, fadvise, fallocate, statvfs, statx};
 
 use super::{DiskSpace, Entry, File, Fs, Mode, Stat, io_proxy, permissions, reclaim};
 
@@ -155,12 +153,6 @@ impl File for fs::File {
 
     fn sync_data(&self) -> io::Result<()> {
         io_proxy::run_on_file(self, fs::File::sync_data)
-    }
-
-    fn is_overwritten_in_place(&self) -> bool {
-        const EXT: u32 = 0xEF53;
-        const XFS: u32 = 0x5846_5342;
-        fstatfs(self).is_ok_and(|disk| [EXT, XFS].contains(&(disk.f_type as u32)))
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {

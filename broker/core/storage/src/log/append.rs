@@ -100,6 +100,7 @@ impl Log {
             }
         }
         self.commit(changes);
+        self.sync.frames.add(frames);
         Ok(())
     }
 
@@ -180,13 +181,13 @@ impl Log {
 
     /// Reverts what a failed append has done; readers have seen none of it.
     fn undo(&mut self, active: Option<(Arc<Segment>, IndexerState, i64)>, end: LogEnd, changes: &PendingChanges) {
+        self.require_sync_round();
         for segment in changes.created.iter().rev() {
             self.remove_files(segment);
         }
         (self.next_index, self.end_offset, self.last_term) = (end.next_index, end.end_offset, end.term);
         self.active = active.map(|(segment, indexer_state, created_ms)| {
             truncate_to_state(&segment, &indexer_state);
-            self.preallocation.reset();
             ActiveSegment { indexer: Indexer::new(segment.base_offset, indexer_state), segment, created_ms }
         });
     }
@@ -214,9 +215,7 @@ impl Log {
         if self.active.is_none() {
             self.create_directory()?;
         }
-        // Do this before the next segment exists, so that a sealed segment never has preallocated
-        // space, whenever the process crashes.
-        self.remove_preallocation()?;
+        self.require_sync_round();
         let next = self.create_segment(header)?;
         match self.seal_active() {
             Ok(sealed) => changes.sealed.extend(sealed),

@@ -11,8 +11,6 @@ pub struct LogConfig {
     pub segment_index_bytes: u32,
     /// `index.interval.bytes`: log bytes between two index entries.
     pub index_interval_bytes: u32,
-    /// `preallocate`: allows preallocating space after the active segment's last frame.
-    pub preallocate: bool,
 }
 
 impl Default for LogConfig {
@@ -23,7 +21,6 @@ impl Default for LogConfig {
             segment_ms: 7 * 24 * 3600 * 1000,
             segment_index_bytes: 10 << 20,
             index_interval_bytes: 4096,
-            preallocate: false,
         }
     }
 }

@@ -9,9 +9,9 @@ mod append;
 mod chain;
 mod config;
 mod epoch;
+mod journaled;
 pub(crate) mod manifest;
 mod open;
-mod preallocation;
 mod recover;
 mod rescan;
 mod shared;
@@ -48,7 +48,6 @@ use crate::fs::{FencedFs, Fs};
 use crate::reader::LogReader;
 use crate::segment::Segment;
 use crate::segment::indexer::Indexer;
-use preallocation::Preallocation;
 
 pub use append::ROLL_FRAME;
 pub use config::LogConfig;
@@ -108,7 +107,6 @@ pub struct Log {
     shared: Arc<Shared>,
     /// The segment that is appended to; `None` until the first append creates the directory.
     active: Option<ActiveSegment>,
-    preallocation: Preallocation,
     next_index: u64,
     end_offset: i64,
     last_term: u64,
@@ -192,9 +190,12 @@ impl Log {
         self.shared.view.store(Arc::new(view));
     }
 
-    /// Gives up the directory, without a sync. On return, no checkpoint, compaction or reader of this
+    /// Gives up the directory, and syncs only what was journaled. On return, no checkpoint, compaction or reader of this
     /// log changes it any more, so that another log can take its place.
     pub fn release(self) {
+        if let Err(error) = self.env.detach_from_journal(&self.directory) {
+            tracing::warn!(%error, "a log's last entries stay in the journal until it is opened or replaced");
+        }
         self.fence();
     }
 
@@ -213,8 +214,6 @@ impl Log {
 
     /// Syncs everything and closes the files.
     pub fn close(mut self) -> Result<()> {
-        self.remove_preallocation()?;
-        self.preallocation.is_disabled = true;
         self.sync()?;
         self.sync_indexes()
     }

@@ -10,7 +10,6 @@ use std::time::Instant;
 use leat_protocol::records::BatchHeader;
 
 use super::manifest::{Manifest, SwapRange};
-use super::preallocation::Preallocation;
 use super::recover::{RecoveredLog, Recovery};
 use super::tier::RemoteTier;
 use super::{Log, LogConfig, LogIdentity, RecoveryReport, Shared, SoleReplica, View, sync};
@@ -147,7 +146,6 @@ impl Log {
             config,
             shared: Arc::new(shared),
             active,
-            preallocation: recovered.preallocation,
             next_index: recovered.next_index,
             end_offset: recovered.end_offset,
             last_term: recovered.last_term,
@@ -172,6 +170,7 @@ impl SegmentListing {
     /// Lists `directory`, and completes or removes operations that an earlier process left
     /// unfinished.
     fn read(env: &Env, directory: &Path, identity: &LogIdentity) -> Result<Self> {
+        env.detach_from_journal(directory)?;
         let Some(contents) = DirContents::list(env, directory)? else { return Ok(Self::default()) };
         // A swap renames `.log` first and `.entries` last. Before that, it can be abandoned.
         let is_cleaned = |kind: FileKind| {
@@ -246,7 +245,6 @@ impl RecoveredLog {
             segments: Vec::new(),
             gaps: Vec::new(),
             active: None,
-            preallocation: Preallocation::default(),
             epochs: Vec::new(),
             log_start: first_offset,
             first_index,

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::open::{OnEntry, OpenHint, ReplicaHint, SegmentListing};
-use super::preallocation::Preallocation;
 use super::rescan::{Rescan, ScanEnd, end_without_header};
 use super::shared::Gap;
 use super::tier::RemoteTier;
@@ -34,7 +33,6 @@ pub(super) struct RecoveredLog {
     pub(super) segments: Vec<Arc<Segment>>,
     pub(super) gaps: Vec<Gap>,
     pub(super) active: Option<ActiveSegment>,
-    pub(super) preallocation: Preallocation,
     pub(super) epochs: Vec<EpochEntry>,
     pub(super) log_start: i64,
     pub(super) first_index: u64,
@@ -261,16 +259,16 @@ impl<'a> Recovery<'a> {
                 self.quarantine(segment, bad_frame, end, is_last)?;
                 return Ok(NextStep::Continue);
             }
-            match Preallocation::from_file_len(file_len).filter(|_| is_last) {
-                Some(preallocated) if scan::is_zero(&path, &*file, bad_frame.position, file_len)? => {
-                    self.recovered.preallocation = preallocated
-                }
-                _ => {
-                    self.recovered.report.is_tail_damaged |= cause != BadFrameCause::TornWrite;
-                    self.truncate_tail(segment, bad_frame, file_len)?;
-                    scan_result.needs_index_rewrite = true;
-                }
+            // Releases up to 0.4.0 wrote whole sectors of zeros ahead, with `preallocate=true`.
+            if !(is_last && file_len.is_multiple_of(512) && scan::is_zero(&path, &*file, bad_frame.position, file_len)?)
+            {
+                let bytes = file_len - u64::from(bad_frame.position);
+                tracing::warn!(log = %path.display(), position = bad_frame.position, bytes, what = bad_frame.reason, "truncating a torn tail");
+                self.recovered.report.is_tail_damaged |= cause != BadFrameCause::TornWrite;
+                self.recovered.report.truncated_bytes += bytes;
+                scan_result.needs_index_rewrite = true;
             }
+            self.truncate_tail(&path, bad_frame.position)?;
         }
         (self.recovered.next_index, self.recovered.end_offset, self.recovered.last_term) =
             (scanned_to.next_index, scanned_to.end_offset, scanned_to.term);
@@ -282,7 +280,8 @@ impl<'a> Recovery<'a> {
         let indexer = rescan.write_indexes(scan_result, !log_ends_here)?;
         // After a reboot, the frames came from the disk. Within one boot they may be in the page
         // cache only, as may the truncation of a sealed segment's preallocated space.
-        if self.hint.same_boot && (!log_ends_here || self.recovered.next_index > self.applied() + 1) {
+        let is_new = self.recovered.next_index == header.first_index;
+        if self.hint.same_boot && (!log_ends_here || is_new || self.recovered.next_index > self.applied() + 1) {
             self.recovered.unsynced_files.push(path);
         }
         if !log_ends_here {
@@ -419,16 +418,10 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// Truncates the log before a torn frame.
-    fn truncate_tail(&mut self, segment: &Segment, bad_frame: &BadFrame, file_len: u64) -> Result<()> {
-        let path = segment.path(FileKind::Log);
-        let truncated_bytes = file_len - u64::from(bad_frame.position);
-        tracing::warn!(log = %path.display(), position = bad_frame.position, bytes = truncated_bytes, what = bad_frame.reason, "truncating a torn tail");
-        let file = self.env.fs.open(&path, Mode::Write).map_err(|e| Error::io("open", &path, e))?;
-        file.truncate(bad_frame.position.into()).map_err(|e| Error::io("truncate", &path, e))?;
-        file.sync_data().map_err(|e| Error::io("sync", &path, e))?;
-        self.recovered.report.truncated_bytes += truncated_bytes;
-        Ok(())
+    fn truncate_tail(&self, path: &Path, len: u32) -> Result<()> {
+        let file = self.env.fs.open(path, Mode::Write).map_err(|e| Error::io("open", path, e))?;
+        file.truncate(len.into()).map_err(|e| Error::io("truncate", path, e))?;
+        file.sync_data().map_err(|e| Error::io("sync", path, e))
     }
 
     fn delete_segments(&mut self, segments: &[Arc<Segment>]) -> Result<()> {

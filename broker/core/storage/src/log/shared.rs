@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 
+use super::journaled::JournaledFile;
 use super::tier::RemoteTier;
 use crate::checkpoint::{EpochEntry, term_at};
 use crate::env::Env;
@@ -63,6 +64,7 @@ pub(crate) struct Shared {
     pub(crate) epochs: ArcSwap<Vec<EpochEntry>>,
     /// The remote tier in the newest durable checkpoint.
     pub(super) saved_tier: ArcSwap<RemoteTier>,
+    pub(super) journaled: JournaledFile,
     log_start: AtomicI64,
     end_offset: AtomicI64,
     next_index: AtomicU64,
@@ -85,6 +87,7 @@ impl Shared {
             view: ArcSwap::from_pointee(view),
             epochs: ArcSwap::from_pointee(epochs),
             saved_tier: ArcSwap::default(),
+            journaled: JournaledFile::default(),
             log_start: log_start.into(),
             end_offset: end_offset.into(),
             next_index: next_index.into(),

@@ -7,12 +7,13 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::journaled::UnsyncedFrames;
 use super::{ActiveSegment, Log, Shared};
 use crate::budget::FilePermit;
 use crate::env::Env;
@@ -57,6 +58,10 @@ impl SyncTarget {
         Self { path: path.to_owned(), kind: TargetKind::Directory { env: env.clone() } }
     }
 
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.kind, TargetKind::File { .. })
+    }
+
     /// Blocks until the target is durable.
     pub fn run(&self) -> Result<()> {
         let result = match &self.kind {
@@ -88,7 +93,8 @@ fn open(env: &Env, path: &Path) -> io::Result<Arc<dyn File>> {
 #[derive(Debug)]
 #[must_use = "a started round must be finished with Log::finish_sync"]
 pub struct SyncRound {
-    targets: Vec<SyncTarget>,
+    targets: Vec<Arc<SyncTarget>>,
+    shared: Arc<Shared>,
     next_index: u64,
     truncations: u64,
 }
@@ -96,7 +102,7 @@ pub struct SyncRound {
 impl SyncRound {
     /// Syncs the targets one after another.
     pub fn run(&self) -> Result<()> {
-        self.targets.iter().try_for_each(SyncTarget::run)
+        self.shared.sync(&self.targets)
     }
 }
 
@@ -115,8 +121,9 @@ pub struct IndexSync {
 }
 
 impl IndexSync {
-    /// Syncs the indexes. After a failure the log rejects every call.
+    /// Syncs the indexes and the journaled entries. After a failure the log rejects every call.
     pub fn run(&self) -> Result<()> {
+        self.shared.sync_journaled()?;
         if let Err(error) = self.targets.iter().try_for_each(SyncTarget::run) {
             self.env.record_sync_failure();
             self.shared.take_offline(&error.to_string());
@@ -131,9 +138,15 @@ impl IndexSync {
 #[derive(Debug, Default)]
 pub(super) struct SyncState {
     /// The most recently written segment, and its `.log` file.
-    pub(super) written_log: Option<(Arc<Segment>, SyncTarget)>,
+    pub(super) written_log: Option<(Arc<Segment>, Arc<SyncTarget>)>,
+    /// The same while the journal or a round has the file, so that all syncs use one descriptor.
+    last_log: (Weak<Segment>, Weak<SyncTarget>),
+    pub(super) frames: UnsyncedFrames,
+    /// Whether a round has covered the active `.log`. An earlier writer may have left changes unsynced.
+    pub(super) has_synced_log: bool,
+    running_rounds: usize,
     /// Logs and indexes of sealed segments, and files that recovery found.
-    other_targets: Vec<SyncTarget>,
+    other_targets: Vec<Arc<SyncTarget>>,
     directory_dirty: bool,
     parent_dirty: bool,
     /// Index lengths at the last index sync. A truncation replaces the `Arc`, so that index syncs
@@ -157,15 +170,24 @@ impl SyncState {
         if self.written_log.as_ref().is_some_and(|(written, _)| Arc::ptr_eq(written, segment)) {
             return;
         }
-        let target = SyncTarget::file(env, &files.log, segment.path(FileKind::Log));
+        let held =
+            self.last_log.1.upgrade().filter(|it| it.is_open() && self.last_log.0.as_ptr() == Arc::as_ptr(segment));
+        let target = held.unwrap_or_else(|| Arc::new(SyncTarget::file(env, &files.log, segment.path(FileKind::Log))));
+        self.last_log = (Arc::downgrade(segment), Arc::downgrade(&target));
         self.other_targets.extend(self.written_log.replace((segment.clone(), target)).map(|(_, before)| before));
     }
 
     /// Adds the segment's indexes. Its `.log` file has already been added if it needs a sync.
     pub(super) fn segment_sealed(&mut self, env: &Env, segment: &Segment, files: &SegmentFiles) {
         for (file_kind, index) in files.indexes() {
-            self.other_targets.extend(index.file().map(|file| SyncTarget::file(env, file, segment.path(file_kind))));
+            let target = index.file().map(|file| SyncTarget::file(env, file, segment.path(file_kind)));
+            self.other_targets.extend(target.map(Arc::new));
         }
+    }
+
+    /// Whether all earlier rounds have finished, and only the active `.log` was written since.
+    pub(super) fn has_only_appends(&self) -> bool {
+        self.running_rounds == 0 && self.other_targets.is_empty() && !self.directory_dirty && !self.parent_dirty
     }
 
     pub(super) fn directory_changed(&mut self) {
@@ -185,13 +207,13 @@ impl SyncState {
     /// Adds a file in which recovery found entries after the checkpoint: they are written, but
     /// perhaps not synced.
     pub(super) fn add_recovered_file(&mut self, env: &Env, path: PathBuf) {
-        self.other_targets.push(SyncTarget::by_path(env, path));
+        self.other_targets.push(SyncTarget::by_path(env, path).into());
         (self.directory_dirty, self.parent_dirty) = (true, true);
     }
 }
 
 impl Log {
-    /// The first entry that is not known to be on stable storage.
+    /// The first entry that no sync round has covered.
     pub fn synced_index(&self) -> u64 {
         self.sync.first_unsynced_index
     }
@@ -200,22 +222,28 @@ impl Log {
     /// which they started.
     pub fn start_sync(&mut self) -> Result<SyncRound> {
         self.shared.check_online()?;
-        self.preallocate();
         let sync_state = &mut self.sync;
+        (sync_state.frames, sync_state.running_rounds) = (UnsyncedFrames::default(), sync_state.running_rounds + 1);
         let mut targets = std::mem::take(&mut sync_state.other_targets);
         if let Some((_, target)) = sync_state.written_log.take() {
             targets.push(target);
+            sync_state.has_synced_log = true;
             self.env.count_append_sync();
         }
         if std::mem::take(&mut sync_state.directory_dirty) {
-            targets.push(SyncTarget::directory(&self.env, &self.directory));
+            targets.push(SyncTarget::directory(&self.env, &self.directory).into());
         }
         if std::mem::take(&mut sync_state.parent_dirty)
             && let Some(parent) = self.directory.parent()
         {
-            targets.push(SyncTarget::directory(&self.env, parent));
+            targets.push(SyncTarget::directory(&self.env, parent).into());
         }
-        Ok(SyncRound { targets, next_index: self.next_index, truncations: sync_state.truncations })
+        Ok(SyncRound {
+            targets,
+            shared: self.shared.clone(),
+            next_index: self.next_index,
+            truncations: sync_state.truncations,
+        })
     }
 
     /// Finishes a round with the result of its targets. An error takes the log offline.
@@ -226,6 +254,7 @@ impl Log {
             self.shared.take_offline(&error.to_string());
             return Err(error);
         }
+        self.sync.running_rounds -= 1;
         if round.truncations == self.sync.truncations {
             self.sync.first_unsynced_index = self.sync.first_unsynced_index.max(round.next_index);
         }

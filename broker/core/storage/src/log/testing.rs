@@ -23,7 +23,7 @@ pub(crate) fn identity() -> LogIdentity {
 
 /// A configuration small enough that tests roll segments and write index entries.
 pub(crate) fn small_segments_config() -> LogConfig {
-    LogConfig { segment_bytes: 4096, index_interval_bytes: 256, preallocate: true, ..LogConfig::default() }
+    LogConfig { segment_bytes: 4096, index_interval_bytes: 256, ..LogConfig::default() }
 }
 
 /// A batch with offset and term assigned, as by a leader. It has one record per timestamp, whose

@@ -80,7 +80,9 @@ impl Log {
         // Sync the first remaining segment before deleting the others: from then on it is the only
         // record of where the log starts.
         if let Some(first) = view.segments.get(delete_count).filter(|_| delete_count > 0) {
-            SyncTarget::by_path(&self.env, first.path(FileKind::Log)).run()?;
+            SyncTarget::by_path(&self.env, first.path(FileKind::Log))
+                .run()
+                .inspect_err(|_| self.env.record_sync_failure())?;
             SyncTarget::directory(&self.env, &self.directory).run()?;
         }
         for segment in &view.segments[..delete_count] {
@@ -129,6 +131,7 @@ impl Log {
     pub fn delete(mut self) -> Result<()> {
         self.env.fs = self.fence();
         self.shared.view.store(Arc::new(super::View::default()));
-        delete_directory(&self.env, &self.directory, &self.identity)
+        delete_directory(&self.env, &self.directory, &self.identity)?;
+        self.env.discard_from_journal(&self.directory)
     }
 }

@@ -38,6 +38,8 @@ impl Log {
         let (truncate_at, first_removed) = self.reader().with_view(|_| OpenSegment::new(segment)?.frame(slot))?;
         let term = self.shared.term_of(index - 1).unwrap_or(view.previous_term);
         let end_offset = first_removed.base_offset;
+        self.env.detach_from_journal(&self.directory)?;
+        self.require_sync_round();
         view.segments[segment_index..].iter().for_each(|segment| segment.supersede());
         // From here on readers see the shorter log.
         self.shared.set_end(index, end_offset);
@@ -62,7 +64,6 @@ impl Log {
         self.sync.truncated_to(index);
         self.sync.log_written(&self.env, &active.segment, &files);
         self.active = Some(active);
-        self.preallocation.reset();
         (self.next_index, self.end_offset, self.last_term) = (index, end_offset, term);
         Ok(())
     }

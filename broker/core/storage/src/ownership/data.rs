@@ -7,6 +7,7 @@ use crate::env::Env;
 use crate::error::{Error, Result};
 use crate::frame::{self, Kind};
 use crate::fs::{Fs, Mode, read_full_at};
+use crate::journal::files as journal;
 
 use super::TEMP_SUFFIX;
 use super::partition::DELETED_SUFFIX;
@@ -21,7 +22,7 @@ pub(crate) const STRAY_SUFFIX: &str = ".stray";
 const LOCK_FILE: &str = "lock";
 /// Exists while `leat restore` fills the directory.
 pub(crate) const RESTORING_FILE: &str = "restoring";
-const METADATA_FILE_NAMES: [&str; 14] = [
+const METADATA_FILE_NAMES: [&str; 17] = [
     LOCK_FILE,
     "meta",
     "cluster",
@@ -36,6 +37,9 @@ const METADATA_FILE_NAMES: [&str; 14] = [
     "quarantine",
     crate::connector_keys::FILE_NAME,
     RESTORING_FILE,
+    journal::MANIFEST_NAME,
+    journal::DATA_NAMES[0],
+    journal::DATA_NAMES[1],
 ];
 
 /// A file that starts with this many zeros was never written. The value exceeds the length of a

@@ -157,6 +157,7 @@ pub fn delete_directory(env: &Env, directory: &Path, identity: &LogIdentity) -> 
 /// If a crash interrupts this, call it again if `from` still exists.
 pub(crate) fn move_into_place(env: &Env, from: &Path, to: &Path) -> Result<()> {
     let fs = &*env.fs;
+    env.discard_from_journal(to)?;
     if clear(env, to)? {
         rename(fs, from, to)?;
         return sync_parent(fs, to);

@@ -211,7 +211,9 @@ impl SegmentFile {
             self.change(|log| log.truncate(len.into()))?;
         }
         let log = self.open(FileKind::Log, Mode::Write)?;
-        log.sync_data().map_err(|e| Error::io("sync", &path, e))?;
+        log.sync_data()
+            .map_err(|e| Error::io("sync", &path, e))
+            .inspect_err(|_| self.segment.location().0.record_sync_failure())?;
         // The damage may have been in the page cache only. If this fails, the rebuild finds it.
         let _ = fadvise(log.as_fd(), 0, None, Advice::DontNeed);
         if !self.is_quarantined {

@@ -1,0 +1,171 @@
+//! The journal's files. Generations alternate between two data files, and a manifest names the first
+//! one that must be replayed.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::format::{self, Records};
+use crate::env::Env;
+use crate::error::{Error, Result};
+use crate::frame::{self, FieldReader, Kind};
+use crate::fs::{self, File, Mode};
+use crate::ownership;
+
+pub(crate) const MANIFEST_NAME: &str = "journal";
+pub(crate) const DATA_NAMES: [&str; 2] = ["journal.0", "journal.1"];
+
+/// The sync of a file that has grown also writes the file system's metadata. So a commit of less than
+/// this is followed by zeros, which the next ones overwrite.
+const SMALL_COMMIT_BYTES: u64 = 64 << 10;
+const ZEROS_BYTES_MAX: u64 = 1 << 20;
+
+pub(super) fn data_path(directory: &Path, generation: u32) -> PathBuf {
+    directory.join(DATA_NAMES[generation as usize % 2])
+}
+
+/// Whether a data file has any content.
+pub(crate) fn has_data(env: &Env, directory: &Path) -> bool {
+    DATA_NAMES.iter().any(|name| env.fs.stat(&directory.join(name)).is_ok_and(|stat| stat.len > 0))
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Manifest {
+    /// This generation and the next one are live.
+    pub(super) first_generation: u32,
+    /// A replay has met damage, and the replicas are not marked for recovery yet.
+    pub(super) has_lost_writes: bool,
+}
+
+impl Manifest {
+    /// `None` if the directory has no journal. A damaged manifest is guessed from the data files.
+    pub(super) fn load(env: &Env, directory: &Path) -> Result<Option<Self>> {
+        let path = directory.join(MANIFEST_NAME);
+        let error = match frame::load(&*env.fs, &path, Kind::JOURNAL) {
+            Ok(Some(body)) => {
+                let mut fields = FieldReader::new(&path, &body);
+                return Ok(Some(Self { first_generation: fields.u32()?, has_lost_writes: fields.u8()? != 0 }));
+            }
+            Ok(None) => Error::corrupt(&path, 0, "it is missing"),
+            Err(error) if error.is_damage() => error,
+            Err(error) => return Err(error),
+        };
+        if !has_data(env, directory) {
+            return Ok(None);
+        }
+        tracing::error!(%error, "the journal is damaged");
+        let generation_of = |name| format::generation_of(&*env.fs.open(&directory.join(name), Mode::Read).ok()?);
+        let last = DATA_NAMES.into_iter().filter_map(generation_of).max().unwrap_or(0);
+        let manifest = Self { first_generation: last.wrapping_sub(1), has_lost_writes: true };
+        env.with_reserve(|| ownership::replace(&*env.fs, &path, &manifest.encode()))?;
+        Ok(Some(manifest))
+    }
+
+    fn encode(self) -> Vec<u8> {
+        frame::encode(
+            Kind::JOURNAL,
+            &[&self.first_generation.to_be_bytes()[..], &[self.has_lost_writes.into()]].concat(),
+        )
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Files {
+    directory: PathBuf,
+    pub(super) manifest: Manifest,
+    manifest_file: Arc<dyn File>,
+    data: [Arc<dyn File>; 2],
+    /// The generation that is written, where its commits end, and the length of its file.
+    pub(super) generation: u32,
+    pub(super) end: u64,
+    file_len: u64,
+    /// Where the commits of the generation before it end.
+    pub(super) previous_end: u64,
+    buffer: Vec<u8>,
+}
+
+impl Files {
+    /// Opens the files, or creates them if there is no manifest. Call [`Files::clear`] before a commit.
+    pub(super) fn open(env: &Env, directory: &Path, stored: Option<Manifest>) -> Result<Self> {
+        let open = |name: &str, mode| {
+            let path = directory.join(name);
+            env.fs.open(&path, mode).map_err(|e| Error::io("open", &path, e))
+        };
+        let (manifest, manifest_path) = (stored.unwrap_or_default(), directory.join(MANIFEST_NAME));
+        if stored.is_some_and(|stored| stored.has_lost_writes) {
+            // Before a missing data file is created, which would hide the loss.
+            env.with_reserve(|| ownership::replace(&*env.fs, &manifest_path, &manifest.encode()))?;
+        }
+        let data = [open(DATA_NAMES[0], Mode::Create)?, open(DATA_NAMES[1], Mode::Create)?];
+        ownership::sync_parent(&*env.fs, &manifest_path)?;
+        if stored.is_none() {
+            ownership::replace(&*env.fs, &manifest_path, &manifest.encode())?;
+        }
+        Ok(Self {
+            directory: directory.to_owned(),
+            manifest,
+            manifest_file: open(MANIFEST_NAME, Mode::Write)?,
+            data,
+            generation: manifest.first_generation.wrapping_add(1),
+            end: 0,
+            file_len: 0,
+            previous_end: 0,
+            buffer: Vec::new(),
+        })
+    }
+
+    pub(super) fn data_file(&self, generation: u32) -> Arc<dyn File> {
+        self.data[generation as usize % 2].clone()
+    }
+
+    /// Overwrites the manifest's single sector, which needs no space on a full disk.
+    pub(super) fn save(&mut self, manifest: Manifest) -> Result<()> {
+        let file = &*self.manifest_file;
+        let saved = fs::write_all_at(file, &manifest.encode(), 0).and_then(|()| file.sync_data());
+        saved.map_err(|e| Error::io("write", &self.directory.join(MANIFEST_NAME), e))?;
+        self.manifest = manifest;
+        Ok(())
+    }
+
+    /// Makes a commit durable. After an error, this generation can take no further one.
+    pub(super) fn commit(&mut self, mut records: Records) -> Result<()> {
+        if self.end == 0 {
+            records.previous_end(self.previous_end);
+        }
+        let (file, start) = (self.data_file(self.generation), self.end);
+        let error = |operation, e| Error::io(operation, &data_path(&self.directory, self.generation), e);
+        let end = records.write(&*file, self.generation, start, &mut self.buffer).map_err(|e| error("write", e))?;
+        drop(records);
+        if end > self.file_len {
+            let len = if end - start < SMALL_COMMIT_BYTES { end.min(ZEROS_BYTES_MAX) } else { 0 };
+            fs::write_all_at(&*file, &vec![0; len as usize], end).map_err(|e| error("write", e))?;
+            self.file_len = end + len;
+        }
+        file.sync_data().map_err(|e| error("sync", e))?;
+        self.end = end;
+        Ok(())
+    }
+
+    /// Continues in the other file, whose generation must have been retired.
+    pub(super) fn rotate(&mut self) {
+        (self.generation, self.previous_end, self.end) = (self.generation.wrapping_add(1), self.end, 0);
+        self.file_len = self.data_file(self.generation).stat().map_or(0, |stat| stat.len);
+    }
+
+    /// Retires all generations, and frees their space. Their segments must have been synced.
+    pub(super) fn clear(&mut self) -> Result<()> {
+        let first_generation = self.generation.wrapping_add(1);
+        self.save(Manifest { first_generation, ..self.manifest })?;
+        (self.generation, self.end, self.previous_end, self.file_len) = (first_generation, 0, 0, 0);
+        self.data.iter().for_each(|file| shorten(&**file, 0));
+        Ok(())
+    }
+}
+
+/// Frees space that only retired generations have used.
+pub(super) fn shorten(file: &dyn File, len: u64) {
+    if file.stat().is_ok_and(|stat| stat.len > len)
+        && let Err(error) = file.truncate(len)
+    {
+        tracing::debug!(%error, "cannot shorten a journal file");
+    }
+}
