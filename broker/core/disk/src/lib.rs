@@ -187,3 +187,19 @@ pub enum WriterEvent {
     },
     Stopped,
 }
+
+impl WriterEvent {
+    /// The slot that the event applies to; `None` for all.
+    pub fn slot(&self) -> Option<Slot> {
+        match self {
+            Self::Created { slot, .. }
+            | Self::Written { slot, .. }
+            | Self::Synced { slot, .. }
+            | Self::Trimmed { slot, .. }
+            | Self::Offline { slot, .. }
+            | Self::Full { slot, .. }
+            | Self::Closed { slot } => Some(*slot),
+            Self::Stopped => None,
+        }
+    }
+}

@@ -104,6 +104,25 @@ pub struct Effects<T> {
     pub has_remote_changed: bool,
 }
 
+impl<T> Effects<T> {
+    /// Whether there is nothing to execute.
+    pub fn is_empty(&self) -> bool {
+        let Effects {
+            writes,
+            messages,
+            responses,
+            applied,
+            reads,
+            needs_snapshot,
+            has_diverged,
+            is_unclean,
+            has_remote_changed,
+        } = self;
+        writes.len() + messages.len() + responses.len() + applied.len() + reads.len() + needs_snapshot.len() == 0
+            && !(has_diverged | is_unclean | has_remote_changed)
+    }
+}
+
 impl<T> Default for Effects<T> {
     fn default() -> Self {
         Effects {

@@ -15,7 +15,7 @@ mod backlog;
 mod campaign;
 mod catch_up;
 mod check;
-mod commit_notice;
+mod coalescing;
 mod conf_change;
 #[cfg(test)]
 mod deposed_tests;
@@ -122,7 +122,7 @@ pub struct Replica<T> {
     /// Whether this replica leads and has committed an entry of its own term. Only then does it
     /// know where the committed log ends.
     has_committed_in_term: bool,
-    announced_commit: u64,
+    coalescing: coalescing::Coalescing,
     quiescence: Quiescence,
     followers: Followers,
     lagging: Lagging,
@@ -197,7 +197,7 @@ impl<T> Replica<T> {
             max_inflight_msgs: 32,
             check_quorum: true,
             pre_vote: true,
-            skip_bcast_commit: settings.delays_commit_notices,
+            skip_bcast_commit: settings.coalesces_messages,
             ..raft::Config::default()
         };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
@@ -219,7 +219,7 @@ impl<T> Replica<T> {
             pending_proposals: PendingProposals::default(),
             high_watermark: initial.applied_end_offset,
             has_committed_in_term: false,
-            announced_commit: 0,
+            coalescing: coalescing::Coalescing::default(),
             quiescence: Quiescence::default(),
             followers: Followers::default(),
             lagging: Lagging::default(),
@@ -413,6 +413,7 @@ impl<T> Replica<T> {
                 if self.can_campaign() && !self.is_awaiting_vote_sync() {
                     self.randomize_election_timeout();
                     self.tick_raft();
+                    self.omit_heartbeats();
                     self.retry_first_campaign();
                     self.request_heartbeat(effects);
                 }
@@ -503,10 +504,13 @@ impl<T> Replica<T> {
                 effects.messages.append(&mut messages);
             }
             // 4. Messages that promise persistence wait for the sync.
-            let (immediate, mut deferred): (Vec<_>, _) =
-                ready.take_persisted_messages().into_iter().partition(campaign::can_send_before_sync);
-            effects.messages.extend(immediate);
-            messages.append(&mut deferred);
+            let mut deferred = ready.take_persisted_messages();
+            effects.messages.extend(deferred.extract_if(.., |message| campaign::can_send_before_sync(message)));
+            if messages.is_empty() {
+                messages = deferred
+            } else {
+                messages.append(&mut deferred)
+            }
             let bytes = frames.iter().map(|frame| frame.len() as u64).sum();
             self.disk.unsynced_bytes += bytes;
             if changed_hard_state.is_some() {

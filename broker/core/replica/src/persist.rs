@@ -122,6 +122,9 @@ impl<T> Replica<T> {
     /// The highest index that `min.insync.replicas` voters have. `u64::MAX` if that is no more than
     /// a majority, which a commit already requires.
     fn min_isr_index(&self) -> u64 {
+        if self.settings.min_insync_replicas <= 2 {
+            return u64::MAX;
+        }
         let synced_index = |voter: &u64| self.node.raft.prs().get(*voter).map_or(0, |progress| progress.matched);
         let stored_index = |voter: &u64| {
             if self.settings.acks_before_sync { self.last_written_index(*voter) } else { synced_index(voter) }

@@ -122,6 +122,7 @@ impl<T> Replica<T> {
             effects.messages.push(Message { context: Bytes::from_static(QUIESCE_CONTEXT), ..self.heartbeat(to) });
         }
         self.quiescence.is_quiescent = true;
+        self.coalescing.on_quiesced(self.node.raft.raft_log.committed);
         true
     }
 
@@ -137,7 +138,7 @@ impl<T> Replica<T> {
         id != self.node.raft.id && !self.quiescence.down_replicas.contains(&id) && !self.lagging.is_paced(id)
     }
 
-    fn can_quiesce(&self) -> bool {
+    pub(super) fn can_quiesce(&self) -> bool {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();
         let is_ready = |(id, progress): (&u64, &raft::Progress)| {

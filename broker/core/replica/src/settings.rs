@@ -8,9 +8,10 @@ pub struct Settings {
     pub acks_before_sync: bool,
     /// Whether the application state machine consumes the records of committed batches.
     pub applies_records: bool,
-    /// Whether a commit alone causes no message: see [`Event::AnnounceCommit`](crate::Event::AnnounceCommit).
+    /// Whether the leader omits heartbeats under load, and sends no message for a commit alone: see
+    /// [`Event::AnnounceCommit`](crate::Event::AnnounceCommit).
     /// Must not change while the replica runs.
-    pub delays_commit_notices: bool,
+    pub coalesces_messages: bool,
     /// The most bytes of written entries that stay cached for sending to followers.
     pub entry_cache_bytes_max: usize,
     /// In a group of several replicas, batches wait while this many bytes of entries are proposed
@@ -35,7 +36,7 @@ impl Default for Settings {
         Settings {
             acks_before_sync: false,
             applies_records: false,
-            delays_commit_notices: false,
+            coalesces_messages: false,
             entry_cache_bytes_max: 1 << 20,
             unapplied_bytes_max: 32 << 20,
             producer_expiration_ms: 86_400_000,

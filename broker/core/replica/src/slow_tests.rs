@@ -19,6 +19,7 @@ fn replica(replica_id: u64, entry_cache_bytes_max: usize) -> Replica<usize> {
         entry_cache_bytes_max,
         unapplied_bytes_max: UNAPPLIED_MAX,
         min_insync_replicas: 2,
+        coalesces_messages: true,
         ..Settings::default()
     };
     Replica::open(start, settings).unwrap()
@@ -106,6 +107,33 @@ impl Group {
             self.step(at, Event::Synced { ready_number });
         }
     }
+}
+
+#[test]
+fn a_lone_record_takes_six_messages() {
+    let (mut group, mut count) = (Group::with_leader(), 0);
+    group.propose(0, 1, Acks::All);
+    while let Some(message) = group.messages.pop() {
+        count += 1;
+        group.step(message.to as usize - 1, Event::Message(Box::new(message)));
+        group.step(0, Event::AnnounceCommit);
+    }
+    assert_eq!(count, 6);
+    assert!(group.replicas.iter().all(|replica| replica.high_watermark() == 1 && !replica.needs_ticks()));
+}
+
+#[test]
+fn entries_replace_heartbeats_and_a_slow_follower_hides_no_commit() {
+    let mut group = Group::with_leader();
+    group.slow_down(2);
+    for token in 0..50 {
+        group.propose(token, 1, Acks::All);
+        group.tick();
+        assert!(!group.messages.iter().any(|it| it.to == 2 && it.get_msg_type() == MessageType::MsgHeartbeat));
+    }
+    (0..2).for_each(|_| group.tick());
+    assert_eq!(group.replicas[1].high_watermark(), 50);
+    assert!(group.replicas.iter().all(|replica| replica.leader() == 1));
 }
 
 #[test]

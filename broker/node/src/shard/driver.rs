@@ -44,6 +44,8 @@ pub(super) struct ReplicaDriver {
     pub(super) dirty: bool,
     /// Whether the partition is scheduled for the next tick.
     pub(super) is_tick_scheduled: bool,
+    /// [`ReplicaDriver::needs_tick`] at the last flush. Most groups quiesce before their tick.
+    pub(super) wants_tick: bool,
     /// Whether the replica is disconnected from its group, because it may have been retired.
     pub(super) is_suspended: bool,
     /// The snapshot that replaces the log being closed.
@@ -121,6 +123,7 @@ impl ReplicaDriver {
             phase,
             dirty: false,
             is_tick_scheduled: false,
+            wants_tick: false,
             is_suspended: false,
             staged_snapshot,
             is_abandoned: false,
@@ -217,6 +220,18 @@ impl ReplicaDriver {
 
     pub(super) fn needs_raft_ticks(&self) -> bool {
         matches!(&self.phase, Phase::Open(open_replica) if open_replica.replica.needs_ticks())
+    }
+
+    /// Ticks Raft. Returns false if there is nothing to flush: the replica has only counted the tick.
+    pub(super) fn tick(&mut self) -> bool {
+        let Phase::Open(open_replica) = &mut self.phase else { return true };
+        let replica = &mut open_replica.replica;
+        let (leader, is_plain_follower) = (replica.leader(), !replica.is_leader() && !replica.is_recovering());
+        if !replica.needs_ticks() {
+            return true;
+        }
+        replica.step(Event::Tick, &mut self.effects);
+        !is_plain_follower || replica.leader() != leader || !self.effects.is_empty() || self.partition.is_reassigning()
     }
 
     /// Whether the replica is awake, and follows no other one.
@@ -665,10 +680,13 @@ impl OpenReplica {
         }
         if is_local_leader {
             let placement = partition.placement();
-            let in_sync = placement.members().filter(|member| replica.in_sync().any(|id| id == member.id));
-            let in_sync = in_sync.map(|member| member.node_id).collect();
-            let report = LeaderReport { leader: leader_node, epoch, in_sync, log_start: partition.log_start() };
-            if self.last_report.as_ref() != Some(&report) {
+            let members = || placement.members().filter(|member| replica.in_sync().any(|id| id == member.id));
+            let (in_sync, log_start) = (|| members().map(|member| member.node_id), partition.log_start());
+            let is_reported = self.last_report.as_ref().is_some_and(|last| {
+                (last.epoch, last.log_start) == (epoch, log_start) && in_sync().eq(last.in_sync.iter().copied())
+            });
+            if !is_reported {
+                let report = LeaderReport { leader: leader_node, epoch, in_sync: in_sync().collect(), log_start };
                 peers.leader_cache.report_leadership(partition.group, report.clone());
                 self.last_report = Some(report);
             }

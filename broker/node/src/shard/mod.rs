@@ -54,6 +54,9 @@ use leat_disk::{Job, Pool, SharedHardStateStore, Slot, Writer, WriterEvent};
 /// Maximum number of commands processed before the affected replicas are flushed.
 const COMMAND_BATCH_MAX: usize = 512;
 
+/// Replicas are flushed sooner if this many are affected, while they are still in the CPU's cache.
+const DIRTY_SLOTS_MAX: usize = 32;
+
 /// Backoff between attempts to open a log when the disk is full or the process is out of file
 /// descriptors.
 const OPEN_RETRY_BACKOFF: Duration = Duration::from_millis(500);
@@ -218,6 +221,7 @@ impl Shard {
                     // Dropping a command's reply sender also rejects it.
                     _ => {}
                 }
+                self.flush_if_many();
             }
             self.flush();
             ticker.advance(count, || {
@@ -271,7 +275,14 @@ impl Shard {
             Command::PlacementChanged { partition } => self.on_placement_changed(&partition),
             Command::Delete { partition } => self.delete(&partition),
             Command::Opened { slot, result } => self.on_opened(slot, *result),
-            Command::Disk(events) => events.into_iter().for_each(|event| self.on_disk_event(event)),
+            Command::Disk(mut events) => {
+                // The events of one log stay in order, and find its replica in the CPU's cache.
+                events.sort_by_key(WriterEvent::slot);
+                for event in events {
+                    self.on_disk_event(event);
+                    self.flush_if_many();
+                }
+            }
             Command::Hold(command) => self.on_hold_command(command),
             Command::Run(run) => run(),
             Command::Stop { .. } => {}
@@ -449,6 +460,12 @@ impl Shard {
         }
     }
 
+    fn flush_if_many(&mut self) {
+        if self.dirty_slots.len() >= DIRTY_SLOTS_MAX {
+            self.flush();
+        }
+    }
+
     fn flush(&mut self) {
         let now = now_ms();
         let dirty_slots = std::mem::take(&mut self.dirty_slots);
@@ -471,7 +488,8 @@ impl Shard {
                 if driver.track_applied_index(&self.context) {
                     self.inventory_updates.slots.push_back(slot);
                 }
-                if driver.needs_tick() && !std::mem::replace(&mut driver.is_tick_scheduled, true) {
+                driver.wants_tick = driver.needs_tick();
+                if driver.wants_tick && !std::mem::replace(&mut driver.is_tick_scheduled, true) {
                     self.ticking_slots.push(slot);
                 }
             }
@@ -576,6 +594,9 @@ impl Shard {
         for slot in std::mem::take(&mut self.ticking_slots) {
             let Some(driver) = self.slots.get_mut(&slot) else { continue };
             driver.is_tick_scheduled = false;
+            if !driver.wants_tick {
+                continue;
+            }
             driver.repair(slot, &self.context, &self.sender, &self.writer);
             driver.reclaim_space(slot, &self.context.peers, &self.writer);
             if driver.is_disk_hung() {
@@ -588,10 +609,12 @@ impl Shard {
             {
                 self.lagging_groups += usize::from(open_replica.replica.share_heartbeats(lagging_groups));
             }
-            if driver.needs_raft_ticks() {
-                driver.step(Event::Tick);
+            if driver.tick() {
+                self.mark_dirty(slot);
+            } else {
+                driver.is_tick_scheduled = true;
+                self.ticking_slots.push(slot);
             }
-            self.mark_dirty(slot);
         }
     }
 
@@ -606,16 +629,10 @@ impl Shard {
     }
 
     fn on_disk_event(&mut self, event: WriterEvent) {
-        let slot = match &event {
-            WriterEvent::Created { slot, .. }
-            | WriterEvent::Written { slot, .. }
-            | WriterEvent::Synced { slot, .. }
-            | WriterEvent::Trimmed { slot, .. }
-            | WriterEvent::Offline { slot, .. }
-            | WriterEvent::Full { slot, .. } => *slot,
-            WriterEvent::Closed { slot } => return self.on_log_closed(*slot),
-            WriterEvent::Stopped => return,
-        };
+        let Some(slot) = event.slot() else { return };
+        if matches!(event, WriterEvent::Closed { .. }) {
+            return self.on_log_closed(slot);
+        }
         let Some(driver) = self.slots.get_mut(&slot) else { return };
         driver.on_disk_event(event, &self.context.peers);
         self.mark_dirty(slot);

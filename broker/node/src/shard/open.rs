@@ -326,7 +326,7 @@ pub(super) fn settings(context: &ShardContext, partition: &Partition, applies_re
         acks_before_sync: !applies_records && !config.is_durable(),
         applies_records,
         // Requests wait until every broker has applied a change of the metadata.
-        delays_commit_notices: !applies_records,
+        coalesces_messages: !applies_records,
         entry_cache_bytes_max: 4 << 20,
         // The same as the amount that Raft keeps in flight to one follower. More would only waste
         // memory.

@@ -89,7 +89,7 @@ impl World {
         let settings = Settings {
             acks_before_sync: false,
             applies_records: true,
-            delays_commit_notices: false,
+            coalesces_messages: false,
             // Small, so that entries for a lagging peer are read back from disk.
             entry_cache_bytes_max: 300,
             unapplied_bytes_max: 32 << 20,

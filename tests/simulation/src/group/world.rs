@@ -190,7 +190,7 @@ impl World {
         let settings = Settings {
             acks_before_sync: self.options.relaxed_durability,
             applies_records: true,
-            delays_commit_notices: true,
+            coalesces_messages: true,
             // Small, so that entries for a lagging peer are read back from disk.
             entry_cache_bytes_max: 300,
             unapplied_bytes_max: if self.options.backpressure { 500 } else { 32 << 20 },

@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 /// Beyond this, the older half of the runs is forgotten, and their bytes count as found on disk.
 const CONTROL_RUNS_MAX: usize = 4096;
 
-/// An append after this pause checks for a foreign write, whose modification time it would hide.
-const IDLE_MS: i64 = 10;
+/// An append after this pause checks for a foreign write, whose modification time it would hide. In a
+/// busier log, that is left to the checksums of small reads and to the scrubber.
+const IDLE_MS: i64 = 1000;
 
 /// The verified byte ranges of one segment.
 #[derive(Debug)]
