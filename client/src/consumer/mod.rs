@@ -94,8 +94,8 @@ use state::State;
 ///   created again, the consumer logs that and reads the new one from its start. With
 ///   `auto.offset.reset=none`, polls fail until a seek. A broker without topic ids in OffsetCommit
 ///   (version 10) can still store an old position before the consumer has noticed. Storing or
-///   committing a record of the deleted topic has no effect. A bare offset, in a seek or a commit, has no
-///   topic id, and applies to the topic that exists at that time.
+///   committing a record of the deleted topic has no effect. A seek applies to the topic that exists at that
+///   time, except that one back to an offset applies to the topic that the consumer last knew.
 #[derive(Debug)]
 pub struct Consumer {
     inner: Arc<Inner>,

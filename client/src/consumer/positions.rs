@@ -66,13 +66,15 @@ impl Consumer {
         }
         let resolved = resolve(&self.inner, starts, self.api_timeout()).await?;
         let mut state = self.inner.state.lock();
-        for (partition, offset) in &resolved {
+        for ((partition, offset), (_, start)) in resolved.iter().zip(starts) {
+            // Such an offset may be that of a record, and must not skip any in a recreated topic.
+            let is_rewind = matches!(start, Start::Offset(_)) && Some(*offset) <= state.position(partition);
             state.seek(partition, *offset);
             // A session whose abort is still in progress must not undo the application's seek.
             if let Some(partition_state) = state.partitions.get_mut(partition) {
                 partition_state.rewind_offset = None;
                 partition_state.deleted_topic_position = None;
-                partition_state.sought_at = Some(Instant::now());
+                partition_state.sought_at = (!is_rewind).then(Instant::now);
             }
         }
         // Usually, the next fetch shows whether the topic is still the same.

@@ -11,6 +11,7 @@ use tokio::task;
 use super::not_assigned;
 use super::partition_state::PartitionState;
 use super::state::State;
+use crate::cluster::Metadata;
 use crate::committed::TopicIds;
 use crate::{CommittedOffset, ConsumerConfig, ConsumerRecord, Error, TopicPartition};
 
@@ -134,11 +135,14 @@ impl State {
         offsets.collect()
     }
 
-    /// Whether the record came from an earlier topic of the same name as an assigned one.
-    pub(super) fn is_of_deleted_topic(&self, record: &ConsumerRecord) -> bool {
-        let partition = TopicPartition { topic: record.topic.clone(), partition: record.partition };
-        let ids = self.partitions.get(&partition).zip(self.record_names.topic_id(record));
-        ids.is_some_and(|(state, topic_id)| !state.topic_id.is_nil() && !state.belongs_to(topic_id))
+    /// Whether the record came from an earlier topic of its name.
+    pub(super) fn is_of_deleted_topic(&self, record: &ConsumerRecord, metadata: &Metadata) -> bool {
+        let Some(topic_id) = self.record_names.topic_id(record).filter(|id| !id.is_nil()) else { return false };
+        let current = match metadata.topic(&record.topic) {
+            Some(Ok(topic)) => Some(topic.id),
+            _ => self.record_names.last_topic_id(&record.topic),
+        };
+        current.is_some_and(|current| !current.is_nil() && current != topic_id)
     }
 
     /// Binds offsets that the application commits, and omits those of deleted topics. A stream's

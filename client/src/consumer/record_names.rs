@@ -24,6 +24,11 @@ impl RecordNames {
         name
     }
 
+    /// The newest topic of this name from which records were fetched.
+    pub(super) fn last_topic_id(&self, topic: &Str) -> Option<Uuid> {
+        self.0.get(topic)?.last().map(|(topic_id, _)| *topic_id)
+    }
+
     /// `None` if the application has built the record itself.
     pub(super) fn topic_id(&self, record: &ConsumerRecord) -> Option<Uuid> {
         let copy = self.0.get(&record.topic)?.iter().rfind(|(_, name)| name.as_ptr() == record.topic.as_ptr());

@@ -95,14 +95,15 @@ fn bind(inner: &Inner, state: &mut State, partition: &TopicPartition, topic_id: 
     let (position, was_fetched) = (old.position.or(old.deleted_topic_position), old.end_offsets.is_some());
     let sought = old.sought_at.take().and(old.position).filter(|_| !inner.config.fails_on_recreated_topic);
     let Some(new) = state.change_topic(partition, topic_id) else { return };
+    let topic = &partition.topic;
     if let Some(offset) = sought {
+        warn_limited!(inner.cluster.log_limit(), topic, %topic, "the topic was deleted and created again; the last seek applies to the new one");
         return state.seek(partition, offset);
     }
     if new.position.is_some() {
         return;
     }
     new.deleted_topic_position = Some(position.unwrap_or(0));
-    let topic = &partition.topic;
     if inner.config.fails_on_recreated_topic {
         new.fatal_error =
             Some(Error::Invalid(format!("{:?} was deleted and created again: read its results anew", &**topic)));

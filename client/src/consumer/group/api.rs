@@ -282,9 +282,9 @@ impl Consumer {
         records: impl IntoIterator<Item = &'a ConsumerRecord>,
     ) -> HashMap<TopicPartition, CommittedOffset> {
         // The application's iterator must not run under the lock.
-        let records = Vec::from_iter(records);
+        let (records, metadata) = (Vec::from_iter(records), self.inner.cluster.metadata());
         let state = self.inner.state.lock();
-        committed::offsets_after(records.into_iter().filter(|record| !state.is_of_deleted_topic(record)))
+        committed::offsets_after(records.into_iter().filter(|record| !state.is_of_deleted_topic(record, &metadata)))
     }
 
     /// Returns the offsets that do not belong to deleted topics, and the ids of their topics.

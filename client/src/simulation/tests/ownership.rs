@@ -191,20 +191,22 @@ async fn records_of_a_deleted_topic_do_not_cover_those_of_its_successor() {
     consumer.commit().await.unwrap();
     assert_eq!(committed(&simulation), None);
     consumer.commit_records(old.iter().chain(&new[..2])).await.unwrap();
+    consumer.assign(&[partition(1)]).await.unwrap();
+    consumer.commit_records(&old).await.unwrap();
     assert_eq!(committed(&simulation), Some(2));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_seek_applies_to_the_topic_that_exists_at_that_time() {
+async fn only_a_seek_that_is_meant_for_a_recreated_topic_applies_to_it() {
     let simulation = filled();
     let consumer = reader_of_partition_0(&simulation).await;
     consumer.poll(ms(1000)).await.unwrap();
-    for (id, is_recreated_first, expected) in [(101, true, 4), (102, false, 0)] {
+    for (id, is_recreated_first, offset, expected) in [(101, true, 4, 0), (102, true, 4, 4), (103, false, 8, 0)] {
         consumer.pause(&[partition(0)]);
         if is_recreated_first {
             simulation.state().model.topic_id = Some(crate::Uuid::from_u128(id));
         }
-        consumer.seek(&partition(0), crate::Start::Offset(4)).await.unwrap();
+        consumer.seek(&partition(0), crate::Start::Offset(offset)).await.unwrap();
         sleep(ms(200)).await;
         change_topic_id(&simulation, id).await;
         consumer.resume(&[partition(0)]);
