@@ -41,6 +41,8 @@ async fn a_journal_is_replayed_and_a_damaged_or_missing_one_is_repaired_or_repor
     earlier_files.into_iter().for_each(|(bytes, log)| fs::write(log, bytes).unwrap());
     // Broker 1 does not even know that it has lost its page cache, as after a remount on an old kernel.
     (2..=3).for_each(|node| fs::remove_file(cluster.directory(node).join("boot")).unwrap());
+    // The inventory would reveal the loss too.
+    fs::remove_file(cluster.directory(2).join("inventory")).unwrap();
     for name in ["journal.0", "journal.1"] {
         let path = cluster.directory(2).join(name);
         let mut bytes = fs::read(&path).unwrap();
@@ -62,4 +64,11 @@ async fn a_journal_is_replayed_and_a_damaged_or_missing_one_is_repaired_or_repor
         [false, true, true]
     );
     assert!(cluster.log(2).contains("the only replica may have lost its last records"));
+    wait_until("health reports the loss", || {
+        let health = leat_command().args(["cluster", "health", "-b", &cluster.address(2)]).output().unwrap();
+        String::from_utf8_lossy(&health.stdout)
+            .contains("Broker 2 has lost the first or last records")
+            .then_some(())
+            .ok_or(health)
+    });
 }

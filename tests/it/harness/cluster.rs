@@ -293,7 +293,9 @@ impl Cluster {
 
     /// Empties the journal of a killed broker, which would otherwise undo a test's damage to its segments.
     pub(crate) fn empty_journal(&self, node: usize) {
-        ["journal.0", "journal.1"].iter().for_each(|name| std::fs::write(self.directory(node).join(name), []).unwrap());
+        for path in ["journal.0", "journal.1"].map(|name| self.directory(node).join(name)) {
+            std::fs::write(&path, vec![0; path.metadata().map_or(0, |it| it.len() as usize)]).unwrap();
+        }
     }
 
     /// Simulates a power loss on all nodes and remounts their disks. No broker runs afterwards.

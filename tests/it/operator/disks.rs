@@ -24,6 +24,15 @@ fn a_broker_starts_on_a_full_disk_and_serves_reads() {
     cluster.disk(1).remove_filler();
     topic.write(&cluster);
     topic.verify(&cluster);
+
+    // With the reserve's own space free, the disk does not count as full, but has no room for a new one.
+    let reserve = cluster.directory(1).join("reserve");
+    cluster.terminate(1);
+    cluster.disk(1).fill(0);
+    std::fs::remove_file(&reserve).unwrap();
+    cluster.restart(1);
+    cluster.disk(1).remove_filler();
+    wait_until("the reserve is back", || reserve.metadata().is_ok_and(|it| it.len() > 0));
 }
 
 #[test]

@@ -98,6 +98,8 @@ pub fn start(
             }
             if server.env.is_reserve_released() {
                 server.peers.set_disk_stalled(server.node_id);
+            }
+            if server.env.needs_reserve() {
                 let env = server.env.clone();
                 server.pool.spawn(move || env.refill_reserve());
             }

@@ -110,7 +110,8 @@ impl Retirer {
             let progress = started.elapsed().div_duration_f64(RETIREMENT_DURATION).max(2.0 * self.journal.fill());
             let due = ((progress * syncs.len() as f64).ceil() as usize).clamp(done, syncs.len());
             let next = &syncs[done..due.min(done + CONCURRENT_SYNCS_MAX)];
-            for sync in next.iter().skip(1).cloned() {
+            for sync in next.iter().skip(1) {
+                let sync = sync.clone();
                 self.pool.sync(move || sync.run());
             }
             // This waits for those that the pool has started.

@@ -26,6 +26,8 @@ impl DiskSpace {
 pub(crate) struct Reserve {
     path: OnceLock<PathBuf>,
     released: AtomicBool,
+    /// There was no space for the file, even if the disk does not count as full.
+    is_missing: AtomicBool,
 }
 
 impl Env {
@@ -74,10 +76,17 @@ impl Env {
             || self.fs.disk_space(directory).is_ok_and(|space| space.free >= space.reserve_bytes() / 2)
     }
 
+    /// Whether [`Env::refill_reserve`] has anything to do.
+    pub fn needs_reserve(&self) -> bool {
+        self.is_reserve_released() || self.reserve.is_missing.load(Ordering::Acquire)
+    }
+
     /// Allocates the reserve again if enough space is free.
     pub fn refill_reserve(&self) {
-        let Some(path) = self.reserve.path.get().filter(|_| self.is_reserve_released()) else { return };
-        match self.refill(path) {
+        let Some(path) = self.reserve.path.get().filter(|_| self.needs_reserve()) else { return };
+        let result = self.refill(path);
+        self.reserve.is_missing.store(result.as_ref().map_or_else(Error::is_full, |exists| !exists), Ordering::Release);
+        match result {
             Ok(true) => self.reserve.released.store(false, Ordering::Release),
             Ok(false) => {}
             Err(error) => {

@@ -513,7 +513,7 @@ impl Partition {
         self.start_missing.load(Ordering::Acquire) || self.is_loss_final.load(Ordering::Acquire)
     }
 
-    pub(crate) fn set_end_missing(&self) {
+    pub fn set_end_missing(&self) {
         self.is_loss_final.fetch_or(!self.is_replicated(), Ordering::Release);
     }
 

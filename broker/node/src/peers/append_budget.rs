@@ -2,11 +2,13 @@
 //! them only for each group, so a broker that catches up would hold the backlog of all.
 //!
 //! A connection is not read while the budget is exhausted. If the disk hangs or is full, appends are
-//! dropped instead, so that those of the metadata get through. Raft sends them again.
+//! dropped instead, so that control entries get through, and those of the metadata, which earlier
+//! releases send on the same connection. Raft sends them again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -18,6 +20,8 @@ const DROP_DELAY_PER_BYTE: Duration = Duration::from_nanos(100);
 
 /// Appends up to this size are not counted. They may be what frees a full disk.
 const EXEMPT_BYTES_MAX: usize = 256;
+
+const COPIED_BYTES_MAX: usize = 32 << 10;
 
 /// One connection's handle to the broker's budget. Clone it for another.
 #[derive(Debug, Clone)]
@@ -51,6 +55,11 @@ impl AppendBudget {
             is_dropping: false,
             owed_delay: Duration::ZERO,
         }
+    }
+
+    /// Copies a payload that could hold its whole read buffer for long, while the rest of that is dropped.
+    pub(super) fn unshare(&self, payload: Bytes) -> Bytes {
+        if self.is_dropping && payload.len() <= COPIED_BYTES_MAX { Bytes::copy_from_slice(&payload) } else { payload }
     }
 
     /// `None` if the append is to be dropped.
@@ -90,6 +99,8 @@ mod tests {
         let (third, ()) = tokio::join!(biased; budget.acquire(2000), async { drop(first) });
         assert!(third.is_some() && budget.acquire(1000).await.is_none());
         assert!(budget.acquire(1000).now_or_never().unwrap().is_none() && budget.acquire(70).await.is_some());
+        let shared = Bytes::from(vec![7; 70]);
+        assert_ne!(budget.unshare(shared.clone()).as_ptr(), shared.as_ptr());
         drop(third);
         assert!(budget.acquire(1000).await.is_some());
     }

@@ -1,4 +1,4 @@
-//! A shard's replication connections: three to each node, opened on first use.
+//! A shard's replication connections: three to each node and one for the metadata's entries, opened on first use.
 //!
 //! One carries new entries, and one the entries for followers that are catching up. The third
 //! carries heartbeats, votes and responses. So nothing queues behind megabytes of less urgent data
@@ -50,6 +50,8 @@ enum LinkKind {
     Entries,
     CatchUp,
     Control,
+    /// The metadata's entries. Everything depends on them, so they wait behind no others.
+    Metadata,
 }
 
 struct Link {
@@ -105,7 +107,8 @@ impl Links {
     pub fn send(&mut self, node: i32, group: GroupId, message: Message) {
         let (kind, content) = match message.get_msg_type() {
             MessageType::MsgAppend => {
-                (LinkKind::Entries, Content::Append { append: message, queued_at: Instant::now() })
+                let kind = if group == GroupId::METADATA { LinkKind::Metadata } else { LinkKind::Entries };
+                (kind, Content::Append { append: message, queued_at: Instant::now() })
             }
             _ => (LinkKind::Control, Content::Control(message)),
         };
@@ -125,8 +128,7 @@ impl Links {
         append: Message,
         permit: Option<OwnedSemaphorePermit>,
     ) {
-        // Everything depends on the metadata, so it does not wait for other catch-ups.
-        let kind = if group == GroupId::METADATA { LinkKind::Entries } else { LinkKind::CatchUp };
+        let kind = if group == GroupId::METADATA { LinkKind::Metadata } else { LinkKind::CatchUp };
         self.link(node, kind).send(QueuedMessage::new(group, Content::CatchUp { append, _permit: permit }));
     }
 

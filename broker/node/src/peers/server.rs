@@ -321,8 +321,8 @@ async fn read_raft(
         match header.body {
             Some(Body::Raft(header)) => {
                 let len = frame.payload.len();
-                let (group, message) =
-                    convert::from_wire(header, frame.payload).map_err(|reason| invalid(reason.to_owned()))?;
+                let (group, message) = convert::from_wire(header, budget.unshare(frame.payload))
+                    .map_err(|reason| invalid(reason.to_owned()))?;
                 if let Some(permit) = budget.acquire(if group == GroupId::METADATA { 0 } else { len }).await {
                     (callbacks.on_raft_message)(group, node_id, message, permit);
                 }

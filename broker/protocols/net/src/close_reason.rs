@@ -23,7 +23,7 @@ pub enum CloseReason {
         .0.as_millis()
     )]
     ConversionUnread(Duration),
-    #[error("a request arrives slowly, and other clients need its memory; raise queued.max.request.bytes")]
+    #[error("a request has stopped arriving, and other clients need its memory; raise queued.max.request.bytes")]
     SlowRequest,
     /// Authentication has failed or expired, or a request arrived before authentication was
     /// complete.

@@ -49,7 +49,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// another conversion needs the memory. The client reconnects and fetches the same records again.
 const CONVERSION_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A request is slow if it is still incomplete this long after its memory was reserved.
+/// A request is slow if its memory is reserved, and no byte of it has arrived for this long.
 const SLOW_REQUEST_MIN: Duration = Duration::from_secs(2);
 
 /// After a TLS alert, input is discarded until the client closes the connection, or up to these
@@ -75,7 +75,7 @@ struct Connection<S> {
     frames: VecDeque<BytesMut>,
     /// The share of the memory budget that is reserved for the frame that is read or started next.
     permit: Option<Permit>,
-    permit_acquired_at: Instant,
+    progress_at: Instant,
     /// The same bytes in [`Requests::slow_share`], if the frame is slow and others have waited.
     slow_permit: Option<Permit>,
     /// Requests that wait for their responses.
@@ -108,7 +108,7 @@ pub async fn serve<S: Service>(
         reader: FrameReader::new(limits.frame_bytes_max),
         frames: VecDeque::new(),
         permit: None,
-        permit_acquired_at: Instant::now(),
+        progress_at: Instant::now(),
         slow_permit: None,
         in_flight: VecDeque::new(),
         bytes_in_flight: 0,
@@ -219,12 +219,13 @@ impl<S: Service> Connection<S> {
                     }
                     if is_readable {
                         self.read()?;
+                        self.progress_at = *now.insert(Instant::now());
                     }
                 }
                 permit = self.budget.acquire(permit_bytes.unwrap_or(0)), if permit_bytes.is_some() => {
-                    (self.permit, self.permit_acquired_at) = (Some(permit), *now.insert(Instant::now()));
+                    (self.permit, self.progress_at) = (Some(permit), *now.insert(Instant::now()));
                 }
-                () = blocks_requests(&self.budget, self.permit_acquired_at), if may_be_slow => {
+                () = blocks_requests(&self.budget, self.progress_at), if may_be_slow => {
                     let bytes = self.reader.incomplete_frame().map_or(0, |(size, _)| size.min(CHARGE_BYTES_MAX));
                     let permit = self.service.requests().slow_share.try_acquire(bytes);
                     self.slow_permit = Some(permit.ok_or(CloseReason::SlowRequest)?);
@@ -352,8 +353,8 @@ async fn ready(stream: &TcpStream, wants_read: bool, wants_write: bool) -> io::R
 }
 
 /// Completes once an incomplete request is slow and another request waits for memory.
-async fn blocks_requests(budget: &Budget, permit_acquired_at: Instant) {
-    tokio::time::sleep_until(permit_acquired_at + SLOW_REQUEST_MIN).await;
+async fn blocks_requests(budget: &Budget, progress_at: Instant) {
+    tokio::time::sleep_until(progress_at + SLOW_REQUEST_MIN).await;
     budget.exhausted().await;
 }
 

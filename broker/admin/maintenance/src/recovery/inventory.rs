@@ -90,10 +90,13 @@ pub fn mark_unsynced_replicas(server: &Server, journal: &Journal, is_page_cache_
     let needed_journal = !is_page_cache_intact && server.image().level() >= JOURNAL_LEVEL;
     if journal.has_lost_writes() || (needed_journal && journal.was_missing()) {
         let partitions = mark_votes_lost(server, |_| true)?;
+        let unreplicated = server.partitions.all().into_iter().filter(|it| !it.is_replicated());
+        unreplicated.filter(|it| partitions > 0 && has_log(server, it)).for_each(|it| it.set_end_missing());
         if partitions > 0 {
             tracing::error!(
                 partitions,
-                "the journal is damaged or missing, so logs may lack their last records; replicas catch up before they vote"
+                "the journal is damaged or missing, so logs may lack their last records and committed offsets; those with \
+                 other replicas catch up before they vote"
             );
         }
         return Ok(());

@@ -50,7 +50,7 @@ fn is_reported(mut world: World) -> bool {
 #[test]
 fn a_flipped_bit_is_reported_unless_its_sector_is_padding() {
     assert!(!is_reported(crashed()));
-    for (name, len) in [("journal", 25), ("journal.0", 3 << 12), ("journal.1", 2 << 12)] {
+    for (name, len) in [("journal", 41), ("journal.0", 3 << 12), ("journal.1", 2 << 12)] {
         for position in (0..len).step_by(len / 25) {
             let world = crashed();
             let mut bytes = fs::read(file(&world, name)).unwrap();
@@ -63,10 +63,13 @@ fn a_flipped_bit_is_reported_unless_its_sector_is_padding() {
 }
 
 #[test]
-fn a_missing_or_unreadable_file_and_a_lost_commit_are_reported() {
+fn a_missing_cut_or_unreadable_file_and_a_lost_commit_are_reported() {
     for name in ["journal", "journal.0", "journal.1"] {
         let world = crashed();
         fs::remove_file(file(&world, name)).unwrap();
+        assert!(is_reported(world), "{name}");
+        let world = crashed();
+        fs::write(file(&world, name), []).unwrap();
         assert!(is_reported(world), "{name}");
         let world = crashed();
         world.disk.make_unreadable(&file(&world, name));

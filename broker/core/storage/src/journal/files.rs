@@ -19,6 +19,9 @@ pub(crate) const DATA_NAMES: [&str; 2] = ["journal.0", "journal.1"];
 const SMALL_COMMIT_BYTES: u64 = 64 << 10;
 const ZEROS_BYTES_MAX: u64 = 1 << 20;
 
+/// A larger commit is followed by a hole, because each growth costs a sync of the manifest.
+const HOLE_BYTES_MAX: u64 = 8 << 20;
+
 pub(super) fn data_path(directory: &Path, generation: u32) -> PathBuf {
     directory.join(DATA_NAMES[generation as usize % 2])
 }
@@ -34,6 +37,8 @@ pub(super) struct Manifest {
     pub(super) first_generation: u32,
     /// A replay has met damage, and the replicas are not marked for recovery yet.
     pub(super) has_lost_writes: bool,
+    /// The least length of each data file. No acknowledged commit ends later.
+    pub(super) lens: [u64; 2],
 }
 
 impl Manifest {
@@ -43,7 +48,8 @@ impl Manifest {
         let error = match frame::load(&*env.fs, &path, Kind::JOURNAL) {
             Ok(Some(body)) => {
                 let mut fields = FieldReader::new(&path, &body);
-                return Ok(Some(Self { first_generation: fields.u32()?, has_lost_writes: fields.u8()? != 0 }));
+                let (first_generation, has_lost_writes) = (fields.u32()?, fields.u8()? != 0);
+                return Ok(Some(Self { first_generation, has_lost_writes, lens: [fields.u64()?, fields.u64()?] }));
             }
             Ok(None) => Error::corrupt(&path, 0, "it is missing"),
             Err(error) if error.is_damage() => error,
@@ -55,16 +61,23 @@ impl Manifest {
         tracing::error!(%error, "the journal is damaged");
         let generation_of = |name| format::generation_of(&*env.fs.open(&directory.join(name), Mode::Read).ok()?);
         let last = DATA_NAMES.into_iter().filter_map(generation_of).max().unwrap_or(0);
-        let manifest = Self { first_generation: last.wrapping_sub(1), has_lost_writes: true };
+        let manifest = Self { first_generation: last.wrapping_sub(1), has_lost_writes: true, lens: [0; 2] };
         env.with_reserve(|| ownership::replace(&*env.fs, &path, &manifest.encode()))?;
         Ok(Some(manifest))
     }
 
+    pub(super) fn len_of(self, generation: u32) -> u64 {
+        self.lens[generation as usize % 2]
+    }
+
+    pub(super) fn with_len(mut self, generation: u32, len: u64) -> Self {
+        self.lens[generation as usize % 2] = len;
+        self
+    }
+
     fn encode(self) -> Vec<u8> {
-        frame::encode(
-            Kind::JOURNAL,
-            &[&self.first_generation.to_be_bytes()[..], &[self.has_lost_writes.into()]].concat(),
-        )
+        let (generation, lens) = (self.first_generation.to_be_bytes(), self.lens.map(u64::to_be_bytes));
+        frame::encode(Kind::JOURNAL, &[&generation[..], &[self.has_lost_writes.into()], lens.as_flattened()].concat())
     }
 }
 
@@ -74,10 +87,9 @@ pub(super) struct Files {
     pub(super) manifest: Manifest,
     manifest_file: Arc<dyn File>,
     data: [Arc<dyn File>; 2],
-    /// The generation that is written, where its commits end, and the length of its file.
+    /// The generation that is written, and where its commits end.
     pub(super) generation: u32,
     pub(super) end: u64,
-    file_len: u64,
     /// Where the commits of the generation before it end.
     pub(super) previous_end: u64,
     buffer: Vec<u8>,
@@ -107,7 +119,6 @@ impl Files {
             data,
             generation: manifest.first_generation.wrapping_add(1),
             end: 0,
-            file_len: 0,
             previous_end: 0,
             buffer: Vec::new(),
         })
@@ -135,12 +146,21 @@ impl Files {
         let error = |operation, e| Error::io(operation, &data_path(&self.directory, self.generation), e);
         let end = records.write(&*file, self.generation, start, &mut self.buffer).map_err(|e| error("write", e))?;
         drop(records);
-        if end > self.file_len {
-            let len = if end - start < SMALL_COMMIT_BYTES { end.min(ZEROS_BYTES_MAX) } else { 0 };
-            fs::write_all_at(&*file, &vec![0; len as usize], end).map_err(|e| error("write", e))?;
-            self.file_len = end + len;
+        let mut grown_len = None;
+        if end > self.manifest.len_of(self.generation) {
+            let is_small = end - start < SMALL_COMMIT_BYTES;
+            let len = *grown_len.insert(end + end.min(if is_small { ZEROS_BYTES_MAX } else { HOLE_BYTES_MAX }));
+            let grown = if is_small {
+                fs::write_all_at(&*file, &vec![0; (len - end) as usize], end)
+            } else {
+                file.truncate(len)
+            };
+            grown.map_err(|e| error("write", e))?;
         }
         file.sync_data().map_err(|e| error("sync", e))?;
+        if let Some(len) = grown_len {
+            self.save(self.manifest.with_len(self.generation, len))?;
+        }
         self.end = end;
         Ok(())
     }
@@ -148,14 +168,13 @@ impl Files {
     /// Continues in the other file, whose generation must have been retired.
     pub(super) fn rotate(&mut self) {
         (self.generation, self.previous_end, self.end) = (self.generation.wrapping_add(1), self.end, 0);
-        self.file_len = self.data_file(self.generation).stat().map_or(0, |stat| stat.len);
     }
 
     /// Retires all generations, and frees their space. Their segments must have been synced.
     pub(super) fn clear(&mut self) -> Result<()> {
         let first_generation = self.generation.wrapping_add(1);
-        self.save(Manifest { first_generation, ..self.manifest })?;
-        (self.generation, self.end, self.previous_end, self.file_len) = (first_generation, 0, 0, 0);
+        self.save(Manifest { first_generation, lens: [0; 2], ..self.manifest })?;
+        (self.generation, self.end, self.previous_end) = (first_generation, 0, 0);
         self.data.iter().for_each(|file| shorten(&**file, 0));
         Ok(())
     }

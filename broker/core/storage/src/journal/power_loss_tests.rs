@@ -37,14 +37,16 @@ pub(super) struct Model {
     submitted: Vec<usize>,
 }
 
+/// The log of a write that the journal has finished, and whether it is durable.
+type Committed = (usize, bool);
+
 pub(super) struct World {
     pub(super) disk: FaultFs,
     pub(super) models: [Model; LOGS],
     pub(super) logs: [Option<Log>; LOGS],
     data: Option<DataDir>,
     env: Env,
-    /// The log of each write that the journal has finished, and whether it is durable.
-    commits: (Sender<(usize, bool)>, Receiver<(usize, bool)>),
+    commits: (Sender<Committed>, Receiver<Committed>),
     random: u64,
     pub(super) root: TempDir,
 }

@@ -39,7 +39,7 @@ struct LiveRecords {
 pub(super) struct Replay<'a> {
     env: &'a Env,
     directory: &'a Path,
-    first_generation: u32,
+    manifest: Manifest,
     logs: BTreeMap<String, LiveRecords>,
     /// A revocation may have been lost.
     is_journal_damaged: bool,
@@ -55,8 +55,8 @@ impl<'a> Replay<'a> {
         manifest: Manifest,
         is_selected: impl Fn(&str) -> bool,
     ) -> Result<Self> {
-        let (mut logs, first_generation) = (BTreeMap::<String, LiveRecords>::new(), manifest.first_generation);
-        let loss = read(env, directory, first_generation, |number, record| {
+        let mut logs = BTreeMap::<String, LiveRecords>::new();
+        let loss = read(env, directory, manifest, |number, record| {
             match record {
                 Record::Append { log, segment, .. } if is_selected(log) => {
                     let live =
@@ -69,7 +69,7 @@ impl<'a> Replay<'a> {
             Ok(())
         })?;
         let is_journal_damaged = loss.is_some() || manifest.has_lost_writes;
-        Ok(Self { env, directory, first_generation, logs, is_journal_damaged, loss })
+        Ok(Self { env, directory, manifest, logs, is_journal_damaged, loss })
     }
 
     pub(super) fn log_count(&self) -> usize {
@@ -80,7 +80,7 @@ impl<'a> Replay<'a> {
     /// only after a failed sync, when the page cache may have them without ever writing them.
     pub(super) fn run(&mut self) -> Result<()> {
         let mut buffered_bytes = 0;
-        let damage = read(self.env, self.directory, self.first_generation, |number, record| {
+        let damage = read(self.env, self.directory, self.manifest, |number, record| {
             let Record::Append { log, segment, position, bytes } = record else { return Ok(()) };
             let live = self.logs.get_mut(log).filter(|live| live.first <= number);
             let Some(Some(runs)) = live.and_then(|live| live.segments.get_mut(&segment)) else { return Ok(()) };
@@ -176,19 +176,23 @@ fn write(
 fn read(
     env: &Env,
     directory: &Path,
-    first_generation: u32,
+    manifest: Manifest,
     mut on_record: impl FnMut(u64, Record<'_>) -> Result<()>,
 ) -> Result<Option<Error>> {
     let (mut damage, mut number, mut previous) = (None, 0, None::<(PathBuf, u64)>);
-    for generation in [first_generation, first_generation.wrapping_add(1)] {
+    for generation in [manifest.first_generation, manifest.first_generation.wrapping_add(1)] {
         let path = data_path(directory, generation);
         let file = match env.fs.open(&path, Mode::Read) {
             Err(e) if e.kind() == ErrorKind::NotFound => {
-                damage.get_or_insert(Error::corrupt(&path, 0, "it is missing"));
+                damage.get_or_insert(Error::io("open", &path, e));
                 continue;
             }
             file => file.map_err(|e| Error::io("open", &path, e))?,
         };
+        let len = file.stat().map_err(|e| Error::io("stat", &path, e))?.len;
+        if len < manifest.len_of(generation) {
+            damage.get_or_insert(Error::corrupt(&path, len, "it was cut off"));
+        }
         let scanned = format::scan(&path, &*file, generation, &mut |commit| {
             let mut fields = FieldReader::new(&path, commit);
             while !fields.is_at_end() {

@@ -83,8 +83,9 @@ impl Retirement<'_> {
         let is_current = journal.queue.lock().retiring == Some(self.first_live_commit);
         let Some(files) = slot.as_mut().filter(|_| is_current) else { return Ok(()) };
         journal.restore_offline_logs(files)?;
-        files.save(Manifest { first_generation: files.generation, ..files.manifest })?;
-        let (file, used_len) = (files.data_file(files.generation.wrapping_sub(1)), files.previous_end);
+        let (retired, used_len) = (files.generation.wrapping_sub(1), files.previous_end);
+        files.save(Manifest { first_generation: files.generation, ..files.manifest }.with_len(retired, used_len))?;
+        let file = files.data_file(retired);
         drop(slot);
         // So the files shrink with the load, and keep no copy of deleted records for long.
         files::shorten(&*file, used_len);
