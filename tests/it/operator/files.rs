@@ -37,6 +37,7 @@ pub(super) fn restore(cluster: &Cluster, node: usize) {
 /// Restores one partition's directory from the backup. If the backup does not have it, it is
 /// removed from the broker too.
 pub(crate) fn restore_partition(cluster: &Cluster, node: usize, topic: &str) {
+    cluster.empty_journal(node);
     let from = partition_directory(&backup_directory(cluster, node), topic);
     replace_with_copy(&from, &partition_directory(&cluster.directory(node), topic));
 }

@@ -16,9 +16,10 @@ use super::{FlushPolicy, LogSource, SharedHardStateStore, Uncreated};
 /// recovery has to read.
 const UNSYNCED_BYTES_MAX: u64 = 256 << 20;
 
-/// Small writes of such a log go to the journal after this time. That is cheaper than the heartbeats
-/// of a group that cannot quiesce until its sync.
-const RELAXED_JOURNAL_DELAY: Duration = Duration::from_millis(50);
+/// If such a log gets only a few small writes in this time, they go to the journal.
+/// That is cheaper than the heartbeats of a group that cannot quiesce until its sync.
+const RELAXED_JOURNAL_DELAY: Duration = Duration::from_millis(200);
+const RELAXED_JOURNAL_WRITES_MAX: usize = 4;
 
 /// Interval between retries of a write while the disk is full.
 const FULL_RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,6 +39,7 @@ pub(super) struct LogState {
     /// The log end offset when the last sync started, and the bytes written since.
     synced_end_offset: i64,
     unsynced_bytes: u64,
+    unsynced_writes: usize,
     dirty_since: Option<Instant>,
     /// When to offer the unsynced writes to the journal, even if no sync is due.
     journal_at: Option<Instant>,
@@ -89,6 +91,7 @@ impl LogState {
             syncing_ready: None,
             synced_end_offset,
             unsynced_bytes: 0,
+            unsynced_writes: 0,
             dirty_since: None,
             journal_at: None,
             is_prepared: false,
@@ -198,12 +201,15 @@ impl LogState {
             log.append(&write.frames, now_ms)?;
         }
         self.unsynced_bytes += write.frames.iter().map(|frame| frame.len() as u64).sum::<u64>();
+        self.unsynced_writes += 1;
         self.last_written_ready = write.ready_number;
         if !write.can_defer_sync {
             self.last_sync_requested_ready = write.ready_number;
         } else if self.dirty_since.is_none() {
             let now = Instant::now();
             (self.dirty_since, self.journal_at) = (Some(now), Some(now + RELAXED_JOURNAL_DELAY));
+        } else if self.unsynced_writes > RELAXED_JOURNAL_WRITES_MAX && self.journal_at.take().is_some() {
+            self.log().into_iter().for_each(Log::require_sync_round);
         }
         Ok(())
     }
@@ -293,7 +299,7 @@ impl LogState {
     /// Restarts the counts that make a sync due, and returns the last write.
     fn take_unsynced(&mut self) -> u64 {
         self.synced_end_offset = self.log().map_or(0, |log| log.end_offset());
-        (self.unsynced_bytes, self.dirty_since, self.journal_at) = (0, None, None);
+        (self.unsynced_bytes, self.unsynced_writes, self.dirty_since, self.journal_at) = (0, 0, None, None);
         self.last_written_ready
     }
 
