@@ -16,11 +16,6 @@ use super::{FlushPolicy, LogSource, SharedHardStateStore, Uncreated};
 /// recovery has to read.
 const UNSYNCED_BYTES_MAX: u64 = 256 << 20;
 
-/// If such a log gets only a few small writes in this time, they go to the journal.
-/// That is cheaper than the heartbeats of a group that cannot quiesce until its sync.
-const RELAXED_JOURNAL_DELAY: Duration = Duration::from_millis(200);
-const RELAXED_JOURNAL_WRITES_MAX: usize = 4;
-
 /// Interval between retries of a write while the disk is full.
 const FULL_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -39,10 +34,7 @@ pub(super) struct LogState {
     /// The log end offset when the last sync started, and the bytes written since.
     synced_end_offset: i64,
     unsynced_bytes: u64,
-    unsynced_writes: usize,
     dirty_since: Option<Instant>,
-    /// When to offer the unsynced writes to the journal, even if no sync is due.
-    journal_at: Option<Instant>,
     /// Whether a segment roll or truncation was already attempted for the next write.
     is_prepared: bool,
     /// Writes that failed temporarily, oldest first, each with its wall-clock time in ms.
@@ -91,9 +83,7 @@ impl LogState {
             syncing_ready: None,
             synced_end_offset,
             unsynced_bytes: 0,
-            unsynced_writes: 0,
             dirty_since: None,
-            journal_at: None,
             is_prepared: false,
             stalled_writes: VecDeque::new(),
             retry_at: None,
@@ -201,14 +191,12 @@ impl LogState {
             log.append(&write.frames, now_ms)?;
         }
         self.unsynced_bytes += write.frames.iter().map(|frame| frame.len() as u64).sum::<u64>();
-        self.unsynced_writes += 1;
         self.last_written_ready = write.ready_number;
         if !write.can_defer_sync {
             self.last_sync_requested_ready = write.ready_number;
-        } else if self.dirty_since.is_none() {
-            let now = Instant::now();
-            (self.dirty_since, self.journal_at) = (Some(now), Some(now + RELAXED_JOURNAL_DELAY));
-        } else if self.unsynced_writes > RELAXED_JOURNAL_WRITES_MAX && self.journal_at.take().is_some() {
+        } else {
+            self.dirty_since.get_or_insert_with(Instant::now);
+            // Frames that waited for the journal would hold their requests' memory for seconds.
             self.log().into_iter().for_each(Log::require_sync_round);
         }
         Ok(())
@@ -254,7 +242,7 @@ impl LogState {
         match (self.retry_at, self.syncing_ready) {
             _ if self.is_offloaded() || self.is_offline() => None,
             (Some(at), _) if self.is_stalled() => Some(at),
-            (_, None) => self.journal_at.into_iter().chain(self.flush_deadline()).min(),
+            (_, None) => self.flush_deadline(),
             _ => None,
         }
     }
@@ -269,7 +257,7 @@ impl LogState {
 
     /// Offers the unsynced writes to the journal, if that is due. Returns the last one if it takes them.
     pub(super) fn journal(&mut self, batch: Option<&mut Batch<'_>>, now: Instant) -> Option<u64> {
-        if !self.can_sync() || (self.journal_at.take_if(|at| *at <= now).is_none() && !self.is_due(now)) {
+        if !self.can_sync() || !self.is_due(now) {
             return None;
         }
         let log = self.log()?;
@@ -299,7 +287,7 @@ impl LogState {
     /// Restarts the counts that make a sync due, and returns the last write.
     fn take_unsynced(&mut self) -> u64 {
         self.synced_end_offset = self.log().map_or(0, |log| log.end_offset());
-        (self.unsynced_bytes, self.unsynced_writes, self.dirty_since, self.journal_at) = (0, 0, None, None);
+        (self.unsynced_bytes, self.dirty_since) = (0, None);
         self.last_written_ready
     }
 
