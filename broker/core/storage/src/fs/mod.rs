@@ -110,6 +110,8 @@ pub trait File: Debug + Send + Sync {
     /// Drops the file from the page cache, so that reads return what is on disk. The caller must
     /// have exclusive use of the file.
     fn drop_page_cache(&self) -> io::Result<()>;
+    /// Lets later writes bypass the page cache, if the file system can. They must be aligned blocks.
+    fn write_directly(&self) {}
     /// Returns the file descriptor, for `sendfile` and for mapping.
     fn as_fd(&self) -> BorrowedFd<'_>;
 }

@@ -165,6 +165,10 @@ impl File for fs::File {
         Ok(fadvise(self, 0, None, Advice::DontNeed)?)
     }
 
+    fn write_directly(&self) {
+        super::direct::enable(self);
+    }
+
     fn as_fd(&self) -> BorrowedFd<'_> {
         AsFd::as_fd(self)
     }

@@ -8,18 +8,19 @@ use super::format::{self, Records};
 use crate::env::Env;
 use crate::error::{Error, Result};
 use crate::frame::{self, FieldReader, Kind};
-use crate::fs::{self, File, Mode};
+use crate::fs::{self, File, Mode, direct};
 use crate::ownership;
 
 pub(crate) const MANIFEST_NAME: &str = "journal";
 pub(crate) const DATA_NAMES: [&str; 2] = ["journal.0", "journal.1"];
 
-/// The sync of a file that has grown also writes the file system's metadata. So a commit of less than
-/// this is followed by zeros, which the next ones overwrite.
+/// The sync of new blocks also writes the file system's metadata. So a commit of less than this is
+/// followed by zeros, which the next ones overwrite. More of them would show in the tail latency.
 const SMALL_COMMIT_BYTES: u64 = 64 << 10;
-const ZEROS_BYTES_MAX: u64 = 1 << 20;
+const ZEROS_PER_BYTE: u64 = 16;
 
-/// A larger commit is followed by a hole, because each growth costs a sync of the manifest.
+/// A file grows by a hole, and seldom, because each growth costs a sync of the manifest.
+const GROWTH_FACTOR: u64 = 8;
 const HOLE_BYTES_MAX: u64 = 8 << 20;
 
 pub(super) fn data_path(directory: &Path, generation: u32) -> PathBuf {
@@ -92,6 +93,8 @@ pub(super) struct Files {
     pub(super) end: u64,
     /// Where the commits of the generation before it end.
     pub(super) previous_end: u64,
+    /// The file has no hole before this position.
+    allocated_end: u64,
     buffer: Vec<u8>,
 }
 
@@ -108,6 +111,8 @@ impl Files {
             env.with_reserve(|| ownership::replace(&*env.fs, &manifest_path, &manifest.encode()))?;
         }
         let data = [open(DATA_NAMES[0], Mode::Create)?, open(DATA_NAMES[1], Mode::Create)?];
+        // They are hardly ever read, and would displace segments from the page cache.
+        data.iter().for_each(|file| file.write_directly());
         ownership::sync_parent(&*env.fs, &manifest_path)?;
         if stored.is_none() {
             ownership::replace(&*env.fs, &manifest_path, &manifest.encode())?;
@@ -120,6 +125,7 @@ impl Files {
             generation: manifest.first_generation.wrapping_add(1),
             end: 0,
             previous_end: 0,
+            allocated_end: 0,
             buffer: Vec::new(),
         })
     }
@@ -146,16 +152,14 @@ impl Files {
         let error = |operation, e| Error::io(operation, &data_path(&self.directory, self.generation), e);
         let end = records.write(&*file, self.generation, start, &mut self.buffer).map_err(|e| error("write", e))?;
         drop(records);
-        let mut grown_len = None;
-        if end > self.manifest.len_of(self.generation) {
-            let is_small = end - start < SMALL_COMMIT_BYTES;
-            let len = *grown_len.insert(end + end.min(if is_small { ZEROS_BYTES_MAX } else { HOLE_BYTES_MAX }));
-            let grown = if is_small {
-                fs::write_all_at(&*file, &vec![0; (len - end) as usize], end)
-            } else {
-                file.truncate(len)
-            };
-            grown.map_err(|e| error("write", e))?;
+        let len = self.manifest.len_of(self.generation);
+        let grown_len = (end > len).then(|| (end * GROWTH_FACTOR).min(end + HOLE_BYTES_MAX));
+        grown_len.map_or(Ok(()), |len| file.truncate(len)).map_err(|e| error("write", e))?;
+        if end > self.allocated_end && end - start < SMALL_COMMIT_BYTES {
+            self.allocated_end = (end + (end - start) * ZEROS_PER_BYTE).min(grown_len.unwrap_or(len));
+            let zeros = direct::aligned(&mut self.buffer, (self.allocated_end - end) as usize);
+            zeros.fill(0);
+            direct::write_all_at(&*file, zeros, end).map_err(|e| error("write", e))?;
         }
         file.sync_data().map_err(|e| error("sync", e))?;
         if let Some(len) = grown_len {
@@ -168,13 +172,14 @@ impl Files {
     /// Continues in the other file, whose generation must have been retired.
     pub(super) fn rotate(&mut self) {
         (self.generation, self.previous_end, self.end) = (self.generation.wrapping_add(1), self.end, 0);
+        self.allocated_end = self.manifest.len_of(self.generation);
     }
 
     /// Retires all generations, and frees their space. Their segments must have been synced.
     pub(super) fn clear(&mut self) -> Result<()> {
         let first_generation = self.generation.wrapping_add(1);
         self.save(Manifest { first_generation, lens: [0; 2], ..self.manifest })?;
-        (self.generation, self.end, self.previous_end) = (first_generation, 0, 0);
+        (self.generation, self.end, self.previous_end, self.allocated_end) = (first_generation, 0, 0, 0);
         self.data.iter().for_each(|file| shorten(&**file, 0));
         Ok(())
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::error::{Error, Result, is_media_error};
 use crate::frame::FieldReader;
-use crate::fs::{self, File};
+use crate::fs::{self, File, direct};
 use crate::ownership::data::{self, DataDirEntry};
 
 const SECTOR_BYTES: usize = 512;
@@ -21,8 +21,10 @@ const PAYLOAD_BYTES: usize = CRC_AT - HEADER_BYTES;
 /// Commits start at multiples of this, so that none rewrites a block of an earlier one.
 const BLOCK_BYTES: usize = 4096;
 
-/// The size of one read or write.
-const BUFFER_BYTES: usize = 256 << 10;
+const READ_BYTES: usize = 256 << 10;
+
+/// Each write waits for the device, so most commits should need only one.
+const WRITE_BYTES_MAX: usize = 2 << 20;
 
 const APPEND: u8 = 1;
 const REVOKE: u8 = 2;
@@ -94,23 +96,26 @@ impl Records {
     /// Writes the records as the commit at `start`, and returns where the next one starts.
     pub(super) fn write(&self, file: &dyn File, generation: u32, start: u64, buffer: &mut Vec<u8>) -> io::Result<u64> {
         let header = [generation, (start / SECTOR_BYTES as u64) as u32, self.len() as u32].map(u32::to_be_bytes);
-        let (mut position, mut copied) = (start, 0);
-        buffer.clear();
+        let commit_len = (self.len().div_ceil(PAYLOAD_BYTES) * SECTOR_BYTES).next_multiple_of(BLOCK_BYTES);
+        let buffer = direct::aligned(buffer, commit_len.next_power_of_two().min(WRITE_BYTES_MAX));
+        let (mut position, mut copied, mut len) = (start, 0, 0);
         let mut put = |mut bytes: &[u8]| {
             while !bytes.is_empty() {
-                if buffer.len() == BUFFER_BYTES {
-                    fs::write_all_at(file, buffer, position)?;
-                    position += BUFFER_BYTES as u64;
-                    buffer.clear();
+                if len == buffer.len() {
+                    direct::write_all_at(file, buffer, position)?;
+                    position += std::mem::take(&mut len) as u64;
                 }
-                if buffer.len().is_multiple_of(SECTOR_BYTES) {
-                    buffer.extend_from_slice(header.as_flattened());
+                if len.is_multiple_of(SECTOR_BYTES) {
+                    buffer[len..len + HEADER_BYTES].copy_from_slice(header.as_flattened());
+                    len += HEADER_BYTES;
                 }
-                let (part, rest) = bytes.split_at(bytes.len().min(CRC_AT - buffer.len() % SECTOR_BYTES));
-                buffer.extend_from_slice(part);
-                if buffer.len() % SECTOR_BYTES == CRC_AT {
-                    let crc = crc32fast::hash(&buffer[buffer.len() - CRC_AT..]);
-                    buffer.extend_from_slice(&crc.to_be_bytes());
+                let (part, rest) = bytes.split_at(bytes.len().min(CRC_AT - len % SECTOR_BYTES));
+                buffer[len..len + part.len()].copy_from_slice(part);
+                len += part.len();
+                if len % SECTOR_BYTES == CRC_AT {
+                    let crc = crc32fast::hash(&buffer[len - CRC_AT..len]);
+                    buffer[len..len + 4].copy_from_slice(&crc.to_be_bytes());
+                    len += 4;
                 }
                 bytes = rest;
             }
@@ -122,9 +127,10 @@ impl Records {
         }
         put(&self.fields[copied..])?;
         put(&[0; PAYLOAD_BYTES][..self.len().next_multiple_of(PAYLOAD_BYTES) - self.len()])?;
-        buffer.resize(buffer.len().next_multiple_of(BLOCK_BYTES), 0);
-        fs::write_all_at(file, buffer, position)?;
-        Ok(position + buffer.len() as u64)
+        let blocks = &mut buffer[..len.next_multiple_of(BLOCK_BYTES)];
+        blocks[len..].fill(0);
+        direct::write_all_at(file, blocks, position)?;
+        Ok(start + commit_len as u64)
     }
 }
 
@@ -176,10 +182,10 @@ pub(super) fn scan(
     on_commit: &mut dyn FnMut(&[u8]) -> Result<()>,
 ) -> Result<ScanEnd> {
     let file_len = file.stat().map_err(|e| Error::io("stat", path, e))?.len;
-    let (mut result, mut buffer, mut payload) = (ScanEnd::default(), vec![0; BUFFER_BYTES], Vec::new());
+    let (mut result, mut buffer, mut payload) = (ScanEnd::default(), vec![0; READ_BYTES], Vec::new());
     // Of the commit that starts at `result.end`.
     let (mut known_len, mut first_bad_sector) = (SECTOR_BYTES as u64, None);
-    for buffer_start in (0..file_len).step_by(BUFFER_BYTES) {
+    for buffer_start in (0..file_len).step_by(READ_BYTES) {
         let read = match fs::read_full_at(file, &mut buffer, buffer_start) {
             Err(e) if is_media_error(&e) => {
                 result.damaged_at.get_or_insert(buffer_start);
