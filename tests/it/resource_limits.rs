@@ -3,13 +3,15 @@
 use std::fs;
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::thread;
+use std::time::Duration;
 
 use leat_protocol::ErrorCode;
 use leat_protocol::messages::{FetchRequest, ProduceRequest};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use crate::harness::slow::SlowDisk;
-use crate::harness::{Cluster, Partition, Process, batch, log_of, skip_unless_leat, wait_until};
+use crate::harness::{Cluster, Partition, Process, batch, frame, log_of, skip_unless_leat, wait_until};
 use crate::http::{get, sample};
 
 /// Creating a segment is retried until it succeeds. Nothing is lost and no restart is needed.
@@ -91,4 +93,35 @@ fn vanished_senders_do_not_block_other_requests() {
     wait_until("they hold the budget", || used_bytes() >= 20e6);
     assert_eq!(partition.append(batch(&[&"x".repeat(900_000)])), 0);
     assert!((10e6..20e6).contains(&used_bytes()), "some are closed, and at least half may continue");
+}
+
+#[test]
+fn senders_on_slow_links_share_half_of_the_request_memory() {
+    if skip_unless_leat("senders_on_slow_links_share_half_of_the_request_memory") {
+        return;
+    }
+    let cluster = Cluster::standalone().set(&["queued.max.request.bytes=20500000"]).start();
+    let mut partition = Partition::with_configs(cluster.target(1), "orders", &[]);
+    let records = || batch(&[&"x".repeat(1_000_000)]);
+    let request = frame(9, 1, &partition.produce_request(-1, records()));
+    let (start, rest) = request.split_at(70_000);
+    let http = cluster.http_address(1).parse().unwrap();
+    let used_bytes = || sample(&get(http, "/metrics").1, "leat_requests_in_flight_bytes").unwrap();
+    let mut senders = [(); 20].map(|()| cluster.connect(1));
+    for (is_first, expected_bytes) in [(true, 20e6..21e6), (false, 10e6..11e6)] {
+        senders.iter_mut().for_each(|sender| sender.send_bytes(start));
+        wait_until("they reserve memory", || used_bytes() >= expected_bytes.start);
+        thread::sleep(Duration::from_millis(1100));
+        assert!(expected_bytes.contains(&used_bytes()));
+        assert!(is_first || partition.append(records()) == 20);
+        thread::scope(|scope| {
+            for sender in &mut senders {
+                scope.spawn(move || {
+                    sender.send_bytes(rest);
+                    sender.receive_frame().expect("no sender is disconnected");
+                });
+            }
+        });
+    }
+    assert_eq!(partition.append(records()), 41);
 }

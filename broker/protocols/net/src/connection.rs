@@ -52,6 +52,9 @@ const CONVERSION_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request is slow if its memory is reserved, and no byte of it has arrived for this long.
 const SLOW_REQUEST_MIN: Duration = Duration::from_secs(2);
 
+/// If a request took this long to arrive, the connection's next large one counts as slow from the start.
+const SLOW_LINK_MIN: Duration = Duration::from_secs(1);
+
 /// After a TLS alert, input is discarded until the client closes the connection, or up to these
 /// limits.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,7 +79,10 @@ struct Connection<S> {
     /// The share of the memory budget that is reserved for the frame that is read or started next.
     permit: Option<Permit>,
     progress_at: Instant,
-    /// The same bytes in [`Requests::slow_share`], if the frame is slow and others have waited.
+    /// When `permit` was reserved, while its frame is incomplete.
+    reserved_at: Option<Instant>,
+    is_link_slow: bool,
+    /// The same bytes in [`Requests::slow_share`], if the link is slow, or the frame is and others have waited.
     slow_permit: Option<Permit>,
     /// Requests that wait for their responses.
     in_flight: VecDeque<InFlightRequest>,
@@ -109,6 +115,8 @@ pub async fn serve<S: Service>(
         frames: VecDeque::new(),
         permit: None,
         progress_at: Instant::now(),
+        reserved_at: None,
+        is_link_slow: false,
         slow_permit: None,
         in_flight: VecDeque::new(),
         bytes_in_flight: 0,
@@ -188,6 +196,8 @@ impl<S: Service> Connection<S> {
                 && !self.is_full();
             let stalled_since = self.outbox.conversion_stalled_since();
             let may_be_slow = should_read && self.permit.is_some() && self.slow_permit.is_none();
+            let needs_slow_permit = self.is_link_slow && self.slow_permit.is_none() && self.frames.is_empty();
+            let budget = if needs_slow_permit { &self.service.requests().slow_share } else { &self.budget };
             // The clock is read once per iteration.
             let mut now = None;
             tokio::select! {
@@ -220,10 +230,18 @@ impl<S: Service> Connection<S> {
                     if is_readable {
                         self.read()?;
                         self.progress_at = *now.insert(Instant::now());
+                        if let Some(reserved_at) = self.reserved_at.take_if(|_| !self.frames.is_empty()) {
+                            self.is_link_slow = self.progress_at - reserved_at >= SLOW_LINK_MIN;
+                        }
                     }
                 }
-                permit = self.budget.acquire(permit_bytes.unwrap_or(0)), if permit_bytes.is_some() => {
-                    (self.permit, self.progress_at) = (Some(permit), *now.insert(Instant::now()));
+                permit = budget.acquire(permit_bytes.unwrap_or(0)), if permit_bytes.is_some() => {
+                    self.progress_at = *now.insert(Instant::now());
+                    if needs_slow_permit {
+                        self.slow_permit = Some(permit);
+                    } else {
+                        (self.permit, self.reserved_at) = (Some(permit), now.filter(|_| self.frames.is_empty()));
+                    }
                 }
                 () = blocks_requests(&self.budget, self.progress_at), if may_be_slow => {
                     let bytes = self.reader.incomplete_frame().map_or(0, |(size, _)| size.min(CHARGE_BYTES_MAX));
