@@ -89,8 +89,15 @@ public final class KeyedLoad {
         long end = System.nanoTime();
         Arrays.sort(latencies, 0, count);
         System.out.printf(
-            "{\"records\": %s, \"records_per_s\": %s, \"p50_us\": %s, \"p99_us\": %s, \"consumer_lag_s\": %s}%n",
-            count, count * 1e9 / (end - start), latencies[count / 2] / 1e3, latencies[(int) (count * 0.99)] / 1e3, (end - acknowledged) / 1e9);
+            "{\"records\": %s, \"records_per_s\": %s, \"p50_us\": %s, \"p99_us\": %s, \"consumer_lag_s\": %s, \"batch_bytes\": %s}%n",
+            count, count * 1e9 / (end - start), latencies[count / 2] / 1e3, latencies[(int) (count * 0.99)] / 1e3, (end - acknowledged) / 1e9,
+            batchBytes(producer));
+    }
+
+    /** The average of up to a minute. The cost of a record depends on it more than on anything else. */
+    private static Object batchBytes(KafkaProducer<?, ?> producer) {
+        return producer.metrics().values().stream()
+            .filter(metric -> metric.metricName().name().equals("batch-size-avg")).findAny().orElseThrow().metricValue();
     }
 
     private static void consume() {

@@ -4,7 +4,7 @@ use leat_client::cluster_api::ProblemKind;
 use leat_client::{Consumer, NewTopic, Producer, ProducerRecord, TopicPartition};
 
 use super::health::{problems, wait_for_problems};
-use super::{admin, elect_preferred, wait_in_sync};
+use super::{admin, elect, elect_preferred, leader, wait_in_sync};
 use crate::harness::{
     Cluster, CommandOutput, build_shim, leat_command, skip_unless_leat, wait_until, wait_until_async,
 };
@@ -40,13 +40,25 @@ async fn a_leader_whose_clock_is_a_year_ahead_deletes_nothing_early() {
     if skip_unless_leat("a_leader_whose_clock_is_a_year_ahead_deletes_nothing_early") {
         return;
     }
-    let mut cluster = Cluster::start(3, &["log.retention.check.interval.ms=100"]);
+    let mut cluster = Cluster::start(
+        3,
+        &[
+            "log.retention.check.interval.ms=100",
+            "offsets.retention.check.interval.ms=100",
+            "offsets.topic.num.partitions=3",
+        ],
+    );
     let admin_client = admin(&cluster.bootstrap()).await;
     for (topic, retention_ms) in [("week", "604800000"), ("second", "1000")] {
         let topic = NewTopic::new(topic).replicas(&[1, 2, 3]).config("retention.ms", retention_ms);
         admin_client.create_topic(topic).await.expect("a topic");
     }
-    admin_client.close().await;
+    // One in each partition of the offsets topic.
+    let groups = ["a", "b", "c"];
+    for group in groups {
+        let offsets = [(TopicPartition::new("week", 0), 0.into())];
+        admin_client.alter_group_offsets(group, &offsets).await.unwrap().remove(0).unwrap();
+    }
     let producer = Producer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a producer");
     let send = async |topic| {
         let record = ProducerRecord::to(topic).value("a record");
@@ -58,9 +70,18 @@ async fn a_leader_whose_clock_is_a_year_ahead_deletes_nothing_early() {
         for topic in ["week", "second"] {
             elect_preferred(cluster, topic, 1).await;
         }
+        wait_until_async("the broker coordinates a group", async || {
+            elect(&mut cluster.connect(1), 0, "__consumer_offsets", &[0, 1, 2]);
+            let is_leader = async |n| leader(&cluster.address(1), "__consumer_offsets", n, None).await == 1;
+            is_leader(0).await || is_leader(1).await || is_leader(2).await
+        })
+        .await;
         let last_offset = send("second").await;
         wait_until_async("retention applies", async || log_start_offset(&consumer, "second").await > last_offset).await;
         assert_eq!(log_start_offset(&consumer, "week").await, 0);
+        for group in groups {
+            assert_eq!(admin_client.list_group_offsets(group).await.unwrap().len(), 1, "the offset of {group}");
+        }
         wait_until("health names the broker", || {
             problems(cluster, 2).iter().any(|it| it.kind == ProblemKind::WrongClock && it.broker == Some(1))
         });
@@ -75,6 +96,7 @@ async fn a_leader_whose_clock_is_a_year_ahead_deletes_nothing_early() {
     // Now it knows only one other clock.
     restart_a_year_ahead(&mut cluster);
     expect_exact_retention(&cluster).await;
+    admin_client.close().await;
     consumer.close().await;
     producer.close().await;
 }

@@ -54,7 +54,14 @@ impl<T> CommandQueue<T> {
 
     /// Moves all queued commands to `batch`.
     pub(super) fn drain_into(&self, batch: &mut VecDeque<T>) {
-        batch.append(&mut self.0.commands.lock());
+        let mut commands = self.0.commands.lock();
+        if batch.is_empty() {
+            // Back to the start of the ring, which is in the CPU's cache.
+            batch.clear();
+            std::mem::swap(batch, &mut commands);
+        } else {
+            batch.append(&mut commands);
+        }
     }
 
     /// Blocks until the queue is non-empty, or until `deadline`.

@@ -156,6 +156,7 @@ pub enum WriterEvent {
     Written {
         slot: Slot,
         ready_number: u64,
+        active_base_offset: Option<i64>,
         /// The written data, if it is a single small frame. Fetches may be waiting for exactly
         /// that.
         frame: Option<Bytes>,

@@ -179,6 +179,7 @@ impl LogState {
         write: &Write,
         now_ms: i64,
         hard_states: &SharedHardStateStore,
+        is_busy: bool,
     ) -> Result<(), Error> {
         if let Some(hard_state) = write.hard_state {
             hard_states.save([(self.group, hard_state)])?;
@@ -188,7 +189,8 @@ impl LogState {
             if let Some(index) = write.truncate_from {
                 log.truncate_from(index)?;
             }
-            log.append(&write.frames, now_ms)?;
+            let append = if is_busy && !write.can_defer_sync { Log::append_for_journal } else { Log::append };
+            append(log, &write.frames, now_ms)?;
         }
         self.unsynced_bytes += write.frames.iter().map(|frame| frame.len() as u64).sum::<u64>();
         self.last_written_ready = write.ready_number;

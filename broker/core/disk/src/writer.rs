@@ -34,6 +34,9 @@ const SMALL_WRITE_BYTES: usize = 4 << 10;
 /// Large writes that are waiting share a sync up to this size. Their memory is held until then.
 const LARGE_WRITES_PER_SYNC_BYTES: usize = 8 << 20;
 
+/// A thread that has this many writes at once leaves index entries in memory.
+const BUSY_WRITES_MIN: usize = 4;
+
 /// The handle of a write thread.
 #[derive(Debug)]
 pub struct Writer {
@@ -312,6 +315,7 @@ impl WriteLoop {
 
     fn write(&mut self, slot: Slot, group: GroupId, write: Write, now_ms: i64) {
         let Some(state) = self.slot(slot) else { return };
+        state.log().inspect(|log| log.prefetch());
         if state.is_stalled() {
             return state.push_stalled(write, now_ms);
         }
@@ -339,6 +343,7 @@ impl WriteLoop {
     /// Writes now, or queues the write for a retry. Returns false if the write failed.
     fn try_write(&mut self, slot: Slot, write: Write, now_ms: i64) -> bool {
         self.slots_to_poll.push(slot);
+        let is_busy = self.slots_to_poll.len() + self.pending.len() >= BUSY_WRITES_MIN;
         let created = self.create(slot);
         let WriteLoop { env, hard_states, slots, outbox, has_awaited_event, .. } = self;
         let Some(state) = slots.get_mut(&slot) else { return false };
@@ -348,12 +353,13 @@ impl WriteLoop {
             outbox.send([WriterEvent::Full { slot, reason: "the disk is full".into() }]);
             return false;
         }
-        match created.and_then(|()| state.append(&write, now_ms, hard_states)) {
+        match created.and_then(|()| state.append(&write, now_ms, hard_states, is_busy)) {
             Ok(()) => {
                 *has_awaited_event |= write.can_defer_sync || !write.is_follower_write;
                 let mut frames = write.frames;
                 let frame = frames.pop().filter(|frame| frames.is_empty() && frame.len() <= SMALL_WRITE_BYTES);
-                outbox.push(WriterEvent::Written { slot, ready_number: write.ready_number, frame });
+                let active_base_offset = state.log().and_then(|log| log.active_base_offset());
+                outbox.push(WriterEvent::Written { slot, ready_number: write.ready_number, active_base_offset, frame });
                 true
             }
             Err(error) if error.is_retryable() => {

@@ -22,9 +22,7 @@ impl<T> Replica<T> {
             self.producers.truncate(index);
             self.producers_last_index = self.producers_last_index.min(index - 1);
             self.disk.last_synced_index = self.disk.last_synced_index.min(index - 1);
-            if let Some(written) = self.write_progress.last_index.get_mut(&self.node.raft.id) {
-                *written = (*written).min(index - 1);
-            }
+            self.write_progress.own_last_index = self.write_progress.own_last_index.min(index - 1);
             // Write completions that arrive late for the truncated entries must not count for their
             // replacements.
             for unpersisted in &mut self.disk.unpersisted {

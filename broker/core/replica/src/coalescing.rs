@@ -8,13 +8,14 @@
 
 use raft::ProgressState;
 use raft::eraftpb::MessageType;
+use smallvec::SmallVec;
 
 use super::{Effects, Replica};
 
 #[derive(Debug, Default)]
 pub(super) struct Coalescing {
     announced_commit: u64,
-    contacts: Vec<Contact>,
+    contacts: SmallVec<[Contact; 2]>,
 }
 
 /// The last tick at which a follower certainly had, or got, a recent message.

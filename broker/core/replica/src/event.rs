@@ -105,6 +105,15 @@ pub struct Effects<T> {
 }
 
 impl<T> Effects<T> {
+    /// Takes the messages. They are large, so it avoids a copy.
+    pub(crate) fn send_all(&mut self, messages: &mut Vec<Message>) {
+        if self.messages.is_empty() {
+            std::mem::swap(&mut self.messages, messages)
+        } else {
+            self.messages.append(messages)
+        }
+    }
+
     /// Whether there is nothing to execute.
     pub fn is_empty(&self) -> bool {
         let Effects {

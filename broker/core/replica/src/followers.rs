@@ -6,6 +6,7 @@
 //! such a log end for `replica.lag.time.max.ms`.
 
 use raft::eraftpb::{Message, MessageType};
+use smallvec::SmallVec;
 
 use super::Replica;
 
@@ -13,10 +14,9 @@ use super::Replica;
 /// leadership without a long pause.
 const CAUGHT_UP_TICKS: usize = 10;
 
-/// The followers that have responded to this leader since their nodes were last down. A `Vec`,
-/// because there are few.
+/// The followers that have responded to this leader since their nodes were last down.
 #[derive(Debug, Default)]
-pub(super) struct Followers(Vec<Follower>);
+pub(super) struct Followers(SmallVec<[Follower; 2]>);
 
 #[derive(Debug)]
 struct Follower {

@@ -213,7 +213,7 @@ impl<T> Replica<T> {
             disk: DiskState::new(last_index),
             vote_wait_ticks: 0,
             campaign_retry_ticks: 0,
-            write_progress: WriteProgress::new(initial.replica_id, last_index),
+            write_progress: WriteProgress::new(last_index),
             backlog: Backlog::default(),
             transaction_tick: None,
             pending_proposals: PendingProposals::default(),
@@ -501,7 +501,7 @@ impl<T> Replica<T> {
             self.empty_probes(&mut messages);
             let is_term_durable = changed_hard_state.is_none() && !self.disk.is_storing_hard_state();
             if is_term_durable {
-                effects.messages.append(&mut messages);
+                effects.send_all(&mut messages);
             }
             // 4. Messages that promise persistence wait for the sync.
             let mut deferred = ready.take_persisted_messages();

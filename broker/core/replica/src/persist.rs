@@ -58,8 +58,7 @@ impl<T> Replica<T> {
 
     fn mark_written(&mut self, ready_number: u64, effects: &mut Effects<T>) {
         let Some(last) = self.last_index_of_ready(ready_number) else { return };
-        let own_last_index = self.write_progress.last_index.entry(self.node.raft.id).or_default();
-        *own_last_index = last.max(*own_last_index);
+        self.write_progress.own_last_index = last.max(self.write_progress.own_last_index);
         self.send_write_ack(ready_number, effects);
         self.pending_proposals.on_written.complete_through(last, &mut effects.responses);
         self.advance_high_watermark(effects);
@@ -95,7 +94,7 @@ impl<T> Replica<T> {
         {
             last_persisted_ready = persisted.number;
             self.disk.unsynced_bytes -= persisted.bytes;
-            effects.messages.append(&mut persisted.messages);
+            effects.send_all(&mut persisted.messages);
         }
         if last_persisted_ready > 0 {
             self.node.on_persist_ready(last_persisted_ready);
@@ -151,11 +150,14 @@ impl<T> Replica<T> {
     /// `entry_cache_bytes_max`.
     pub(super) fn free_cached_payloads(&mut self) {
         let (applied, is_only_member) = (self.applied(), self.is_only_member());
-        let last_written = self.write_progress.last_index.get(&self.node.raft.id).copied().unwrap_or_default();
+        let last_written = self.write_progress.own_last_index;
         let mut last_freeable_index =
             if is_only_member { last_written } else { self.disk.last_synced_index.min(applied) };
         if self.settings.applies_records {
             last_freeable_index = last_freeable_index.min(self.disk.last_synced_index).min(applied);
+        }
+        if !self.node.store().caches_any_up_to(last_freeable_index.max(applied)) {
+            return;
         }
         let cache_bytes_max = self.settings.entry_cache_bytes_max;
         let last_fully_replicated =

@@ -49,6 +49,8 @@ pub(crate) struct Store {
     end_offset: i64,
     last_index: u64,
     epochs: Vec<EpochEntry>,
+    /// A copy, which saves nearly every lookup of a term a cache miss.
+    last_epoch: Option<EpochEntry>,
     cached: VecDeque<CachedEntry>,
     /// Index of `cached[0]`.
     cached_first_index: u64,
@@ -94,6 +96,7 @@ impl Store {
             term_before_first_index: start.term_before_first_index,
             end_offset,
             last_index,
+            last_epoch: start.epochs.last().copied(),
             epochs: start.epochs,
             cached: start.entries.into(),
             cached_first_index: start.applied + 1,
@@ -150,11 +153,16 @@ impl Store {
         self.cached.get(usize::try_from(at).ok()?)
     }
 
+    pub(crate) fn caches_any_up_to(&self, index: u64) -> bool {
+        self.cached_first_index <= index && !self.cached.is_empty()
+    }
+
     /// Appends an entry.
     pub(crate) fn push(&mut self, term: u64, entry: CachedEntry) {
         let index = self.last_index + 1;
-        if self.epochs.last().is_none_or(|epoch| epoch.term < term) {
-            self.epochs.push(EpochEntry { term, first_index: index, start_offset: self.end_offset });
+        if self.last_epoch.is_none_or(|epoch| epoch.term < term) {
+            self.last_epoch = Some(EpochEntry { term, first_index: index, start_offset: self.end_offset });
+            self.epochs.extend(self.last_epoch);
         }
         if self.cached.is_empty() {
             self.cached_first_index = index;
@@ -181,6 +189,7 @@ impl Store {
         while self.epochs.last().is_some_and(|epoch| epoch.first_index >= index) {
             self.epochs.pop();
         }
+        self.last_epoch = self.epochs.last().copied();
         self.end_offset = self.cached.back().map_or(self.end_offset_before_cache, |entry| entry.end_offset);
     }
 
@@ -258,7 +267,7 @@ impl Store {
     }
 
     fn term_at(&self, index: u64) -> Option<u64> {
-        term_at(&self.epochs, index)
+        term_at(self.last_epoch.as_slice(), index).or_else(|| term_at(&self.epochs, index))
     }
 
     /// Builds the raft entry at `index`. It has its payload if `with_payload`, or if it is a

@@ -30,8 +30,9 @@ const UNSYNCED_BYTES_MAX: u64 = 24 << 20;
 /// How far each replica has written its log, whether or not it is synced.
 #[derive(Debug)]
 pub(super) struct WriteProgress {
-    /// The last entry that each replica has written, as it reported to this leader. Always contains
-    /// this replica.
+    /// The last entry that this replica has written.
+    pub(super) own_last_index: u64,
+    /// The same for the others, as they have reported it to this leader.
     pub(super) last_index: BTreeMap<u64, u64>,
     /// Bytes of consecutive writes whose sync was deferred.
     deferred_bytes: u64,
@@ -39,8 +40,8 @@ pub(super) struct WriteProgress {
 
 impl WriteProgress {
     /// The state of a replica that has written its log up to `last`.
-    pub(super) fn new(replica: u64, last: u64) -> WriteProgress {
-        WriteProgress { last_index: BTreeMap::from([(replica, last)]), deferred_bytes: 0 }
+    pub(super) fn new(last: u64) -> WriteProgress {
+        WriteProgress { own_last_index: last, last_index: BTreeMap::new(), deferred_bytes: 0 }
     }
 }
 
@@ -135,11 +136,13 @@ impl<T> Replica<T> {
 
     /// Clears the write progress of other replicas: a new leader knows only what they report to it.
     pub(super) fn reset_write_progress(&mut self) {
-        let own_id = self.node.raft.id;
-        self.write_progress.last_index.retain(|replica, _| *replica == own_id);
+        self.write_progress.last_index.clear();
     }
 
     pub(super) fn last_written_index(&self, replica: u64) -> u64 {
+        if replica == self.node.raft.id {
+            return self.write_progress.own_last_index;
+        }
         self.write_progress.last_index.get(&replica).copied().unwrap_or_default()
     }
 

@@ -285,7 +285,8 @@ fn check_indexes(
     let mut problem = |path: &Path, position: usize, reason: String| {
         problems.push(Problem { path: path.to_owned(), position: position as u64, reason });
     };
-    if entries != rebuilt.entries {
+    let may_lack_tail = is_last && directory.parent().is_some_and(|data| crate::journal::files::has_data(env, data));
+    if entries != rebuilt.entries && !(may_lack_tail && rebuilt.entries.starts_with(&entries)) {
         let mismatch_position = entries
             .iter()
             .zip(&rebuilt.entries)

@@ -52,6 +52,7 @@ pub mod journal;
 pub mod log;
 pub mod log_tail;
 mod ownership;
+mod prefetch;
 pub mod quarantine;
 pub mod reader;
 pub mod remote;
@@ -79,6 +80,7 @@ pub use log::{
     SyncTarget,
 };
 pub use ownership::partition::delete_directory;
+pub use prefetch::prefetch;
 pub use reader::{FetchSlice, FileRange, LogReader, RangeSource, TimestampOffset, UploadBacklog};
 pub use remote::{CacheStats, Chunk, ChunkSource, Download, Pinned, RemoteChange, RemoteLog};
 pub use snapshot::{Fingerprint, Snapshot, SnapshotMeta, SnapshotPart, SnapshotReceiver, StagedSnapshot};

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use leat_protocol::Str;
 use leat_storage::{GroupId, LogReader, RemoteLog};
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 pub use self::aborted::Aborted;
@@ -64,6 +65,8 @@ pub const NO_PERIODIC_TICKS: u64 = u64::MAX;
 /// The node id that means no leader, as in Kafka.
 pub const NO_LEADER: i32 = -1;
 
+pub(crate) type Members = SmallVec<[leat_metadata::Replica; 3]>;
+
 /// The identity and initial settings of a partition on this node.
 #[derive(Debug)]
 pub struct PartitionParams {
@@ -88,6 +91,8 @@ pub struct Partition {
     node_id: i32,
     /// The partition's replicas in the metadata.
     placement: ArcSwap<leat_metadata::Partition>,
+    /// Those of `placement`, without its cache misses: each Raft message needs them.
+    members: Mutex<Members>,
     /// Whether a reassignment is in progress.
     reassigning: AtomicBool,
     /// The node of each replica that has sent messages but is not in the placement, by replica id.
@@ -103,6 +108,7 @@ pub struct Partition {
     first_unstable_offset: AtomicI64,
     /// Aborted transactions, whose records must not be read.
     aborted: ArcSwap<AbortedList>,
+    has_aborted: AtomicBool,
     /// Holds back transactional records until their transaction is verified.
     pub gate: TransactionGate,
     log_start: AtomicI64,
@@ -157,15 +163,15 @@ pub struct LogId {
 impl Partition {
     pub fn new(params: PartitionParams, config: Arc<TopicConfig>) -> Partition {
         let PartitionParams { group, topic, node_id, replica_id, placement, shard, leader_epoch } = params;
-        let mut members = placement.members();
-        let leader = members.next().filter(|_| members.next().is_none()).map_or(NO_LEADER, |only| only.node_id);
-        drop(members);
+        let members: Members = placement.members().collect();
+        let leader = if let [only] = &members[..] { only.node_id } else { NO_LEADER };
         Partition {
             group,
             topic,
             replica_id,
             node_id,
             reassigning: AtomicBool::new(placement.reassignment.is_some()),
+            members: Mutex::new(members),
             placement: ArcSwap::from_pointee(placement),
             unknown_replicas: Mutex::default(),
             shard,
@@ -174,6 +180,7 @@ impl Partition {
             high_watermark: AtomicI64::new(0),
             first_unstable_offset: AtomicI64::new(i64::MAX),
             aborted: ArcSwap::default(),
+            has_aborted: AtomicBool::new(false),
             gate: TransactionGate::default(),
             log_start: AtomicI64::new(0),
             remote: ArcSwap::default(),
@@ -282,7 +289,7 @@ impl Partition {
     /// Advances the high watermark. Returns whether it moved, in which case the caller must wake
     /// the waiters.
     pub(crate) fn advance_high_watermark(&self, offset: i64) -> bool {
-        self.high_watermark.fetch_max(offset, Ordering::AcqRel) < offset
+        self.high_watermark() < offset && self.high_watermark.fetch_max(offset, Ordering::AcqRel) < offset
     }
 
     /// The last stable offset: the end offset for `read_committed` clients. All transactions before
@@ -304,11 +311,15 @@ impl Partition {
     /// must wake the waiters.
     pub(crate) fn set_transactions(&self, producers: &ProducerState) -> bool {
         let aborted = producers.aborted();
-        if aborted.has_changed_since(&self.aborted.load()) {
+        if (!aborted.is_empty() || self.has_aborted.load(Ordering::Relaxed))
+            && aborted.has_changed_since(&self.aborted.load())
+        {
+            self.has_aborted.store(!aborted.is_empty(), Ordering::Relaxed);
             self.aborted.store(Arc::new(aborted));
         }
         let first_unstable_offset = producers.first_unstable_offset().unwrap_or(i64::MAX);
-        self.first_unstable_offset.swap(first_unstable_offset, Ordering::AcqRel) < first_unstable_offset
+        self.first_unstable_offset() != first_unstable_offset
+            && self.first_unstable_offset.swap(first_unstable_offset, Ordering::AcqRel) < first_unstable_offset
     }
 
     /// The index of the last Raft entry that is committed and applied locally.
@@ -317,7 +328,7 @@ impl Partition {
     }
 
     pub(crate) fn advance_applied(&self, index: u64) {
-        if self.applied.fetch_max(index, Ordering::AcqRel) < index {
+        if self.applied() < index && self.applied.fetch_max(index, Ordering::AcqRel) < index {
             self.applied_changed.notify_waiters();
         }
     }
@@ -360,6 +371,7 @@ impl Partition {
 
     pub(crate) fn set_placement(&self, placement: leat_metadata::Partition) {
         let reassigning = placement.reassignment.is_some();
+        *self.members.lock() = placement.members().collect();
         self.placement.store(Arc::new(placement));
         self.reassigning.store(reassigning, Ordering::Release);
     }
@@ -369,15 +381,19 @@ impl Partition {
         self.reassigning.load(Ordering::Acquire)
     }
 
+    pub(crate) fn members(&self) -> Members {
+        Members::from_slice(&self.members.lock())
+    }
+
     /// The node that hosts the given replica.
     pub fn node_of(&self, replica_id: u64) -> Option<i32> {
-        let member = self.placement.load().members().find(|replica| replica.id == replica_id);
+        let member = self.members.lock().iter().copied().find(|replica| replica.id == replica_id);
         member.map(|replica| replica.node_id).or_else(|| self.unknown_replicas.lock().get(&replica_id).copied())
     }
 
     /// Records the node from which a replica has sent a message.
     pub fn record_sender(&self, replica_id: u64, node_id: i32) {
-        let is_member = self.placement.load().members().any(|replica| replica.id == replica_id);
+        let is_member = self.members.lock().iter().any(|replica| replica.id == replica_id);
         let mut unknown_replicas = if is_member { return } else { self.unknown_replicas.lock() };
         if unknown_replicas.len() < UNKNOWN_REPLICAS_MAX {
             unknown_replicas.insert(replica_id, node_id);
@@ -386,7 +402,7 @@ impl Partition {
 
     /// Whether the partition has replicas on other nodes.
     pub fn is_replicated(&self) -> bool {
-        self.placement.load().members().nth(1).is_some()
+        self.members.lock().len() > 1
     }
 
     /// The leader and its epoch, as known to this node; [`NO_LEADER`] if there is none.
@@ -420,9 +436,12 @@ impl Partition {
     /// Sets the leader. Returns whether anything changed, in which case the caller must wake the
     /// waiters.
     pub(crate) fn set_leader(&self, node: i32, epoch: i32, leader_ready: bool) -> bool {
-        let previous = self.leadership.swap(pack_leadership(node, epoch), Ordering::AcqRel);
-        self.leader_ready.swap(leader_ready, Ordering::AcqRel) != leader_ready
-            || previous != pack_leadership(node, epoch)
+        let has_changed = self.leader() != (node, epoch) || self.leader_ready.load(Ordering::Acquire) != leader_ready;
+        if has_changed {
+            self.leadership.store(pack_leadership(node, epoch), Ordering::Release);
+            self.leader_ready.store(leader_ready, Ordering::Release);
+        }
+        has_changed
     }
 
     /// Whether the last write failed because the disk is full. Reads continue.
@@ -466,10 +485,6 @@ impl Partition {
     /// The log's reader; `None` if nothing was ever written.
     pub fn reader(&self) -> Option<Arc<LogReader>> {
         self.reader.load_full()
-    }
-
-    pub(crate) fn active_base_offset(&self) -> Option<i64> {
-        self.reader.load().as_ref()?.active_base_offset()
     }
 
     pub(crate) fn set_reader(&self, reader: LogReader) {

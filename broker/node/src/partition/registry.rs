@@ -10,9 +10,12 @@ use super::Partition;
 /// Partitions of a topic by index; `None` if this node has no replica.
 pub type LocalPartitions = Arc<[Option<Arc<Partition>>]>;
 
+type Topics =
+    imbl::GenericHashMap<Uuid, LocalPartitions, foldhash::fast::RandomState, imbl::shared_ptr::DefaultSharedPtr>;
+
 /// The partitions of this node.
 #[derive(Debug, Default)]
-pub struct Registry(ArcSwap<imbl::HashMap<Uuid, LocalPartitions>>);
+pub struct Registry(ArcSwap<Topics>);
 
 impl Registry {
     pub fn get(&self, topic_id: Uuid, partition: i32) -> Option<Arc<Partition>> {
@@ -35,14 +38,14 @@ impl Registry {
     /// Adds a topic, or replaces its list of partitions. Only the thread that applies the metadata
     /// calls this.
     pub fn insert(&self, topic_id: Uuid, partitions: LocalPartitions) {
-        let mut topics = imbl::HashMap::clone(&self.0.load());
+        let mut topics = Topics::clone(&self.0.load());
         topics.insert(topic_id, partitions);
         self.0.store(Arc::new(topics));
     }
 
     /// Removes a topic and returns its partitions.
     pub fn remove(&self, topic_id: Uuid) -> Option<LocalPartitions> {
-        let mut topics = imbl::HashMap::clone(&self.0.load());
+        let mut topics = Topics::clone(&self.0.load());
         let removed = topics.remove(&topic_id);
         self.0.store(Arc::new(topics));
         removed

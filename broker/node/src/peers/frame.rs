@@ -119,6 +119,12 @@ pub(crate) struct FrameBuffer {
 }
 
 impl FrameBuffer {
+    /// A buffer that need not grow for frames of about these sizes.
+    pub(crate) fn for_frames(sizes: impl Iterator<Item = usize>) -> FrameBuffer {
+        let capacity = sizes.map(|size| size.min(COPIED_PAYLOAD_BYTES_MAX)).sum();
+        FrameBuffer { chunks: Vec::new(), tail: BytesMut::with_capacity(capacity) }
+    }
+
     pub(crate) fn push<'a>(&mut self, header: &impl Message, payload: impl Iterator<Item = &'a Bytes> + Clone) {
         let (header_len, payload_len) = (header.encoded_len(), payload.clone().map(Bytes::len).sum::<usize>());
         self.tail.reserve(8 + header_len);

@@ -5,13 +5,13 @@
 //! in the buffers of both machines. Messages that can't be sent promptly are dropped: Raft
 //! retransmits from the follower's position.
 
-use std::collections::HashMap;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use foldhash::HashMap;
 use leat_storage::GroupId;
 use raft::eraftpb::{Message, MessageType};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -100,7 +100,7 @@ impl QueuedMessage {
 
 impl Links {
     pub fn new(peers: Arc<Peers>, shard: usize) -> Links {
-        Links { peers, shard, links: HashMap::new(), catch_up_permits: HashMap::new() }
+        Links { peers, shard, links: HashMap::default(), catch_up_permits: HashMap::default() }
     }
 
     /// Sends a message to the node that hosts the replica.
@@ -230,7 +230,7 @@ async fn write_all(
         if is_replaced(*incarnation) {
             return Err(io::Error::other("the node was replaced by another process"));
         }
-        let mut frames = FrameBuffer::default();
+        let mut frames = FrameBuffer::for_frames(batch.iter().map(|queued| queued.bytes));
         for queued in &mut batch {
             if let Content::Append { append, queued_at } = &mut queued.content {
                 dropped.filter(queued.group, append, *queued_at);

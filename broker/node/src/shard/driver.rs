@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 
 use leat_replica::Corruption;
 use leat_replica::{AppliedEntry, Effects, Event, ProposalOutcome, Replica, TargetMembership as Members};
-use leat_storage::{Checkpoint, GroupId, StagedSnapshot};
+use leat_storage::{Checkpoint, GroupId, StagedSnapshot, prefetch};
+use smallvec::SmallVec;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 pub use self::recovery::METADATA_DIVERGED;
@@ -84,8 +85,8 @@ pub(super) struct ShardIo<'a> {
 
 pub(super) struct OpenReplica {
     pub(super) replica: Replica<Ticket>,
-    /// The last report sent to the other nodes, while this replica is the leader.
-    last_report: Option<LeaderReport>,
+    /// While this replica leads: the epoch, log start and in-sync nodes that it has reported.
+    last_report: Option<(i32, i64, SmallVec<[i32; 4]>)>,
     /// When each replica was last notified that it needs a snapshot.
     snapshot_notified_at: HashMap<u64, Instant>,
     /// When the leader last reported that the group has reached its target membership.
@@ -105,6 +106,8 @@ pub(super) struct OpenReplica {
     /// Otherwise a process that is killed repeatedly would never save a checkpoint.
     bytes_since_checkpoint: u64,
     recovery_guard: Option<RecoveryGuard>,
+    /// Of the segment that has the last write.
+    active_base_offset: Option<i64>,
     /// The base offset of the newest segment that the log inventory covers.
     inventory_segment: Option<i64>,
     /// The applied index at which `inventory_segment` was last checked.
@@ -178,6 +181,7 @@ impl ReplicaDriver {
         let flush = open::flush_policy(&self.partition.config());
         io.writer.send(Job::Adopt { slot, log, group: self.partition.group, flush });
         self.phase = Phase::Open(Box::new(OpenReplica {
+            active_base_offset: self.partition.reader().and_then(|reader| reader.active_base_offset()),
             inventory_segment: None,
             inventory_checked_index: 0,
             is_inventory_update_queued: false,
@@ -199,6 +203,15 @@ impl ReplicaDriver {
         self.flush(slot, 0, io);
         if self.partition.state() == State::Closed {
             self.partition.set_state(State::Open);
+        }
+    }
+
+    /// Call this before a replica is stepped. One of thousands is seldom in the CPU's cache.
+    pub(super) fn prefetch(&self) {
+        prefetch(self);
+        if let (Phase::Open(open_replica), false) = (&self.phase, self.dirty) {
+            prefetch::<OpenReplica>(open_replica);
+            prefetch::<Partition>(&self.partition);
         }
     }
 
@@ -446,7 +459,7 @@ impl ReplicaDriver {
         }
         // Send messages first, so that the other nodes write in parallel with this one. A replica
         // whose log has failed still sends its last messages.
-        for message in self.effects.messages.drain(..) {
+        for message in std::mem::take(&mut self.effects.messages) {
             let Some(node) = self.partition.node_of(message.to) else { continue };
             if self.phase.is_catch_up(&message) {
                 io.links.send_catch_up(node, self.partition.group, message, None);
@@ -551,7 +564,10 @@ impl ReplicaDriver {
     pub(super) fn on_disk_event(&mut self, event: WriterEvent, peers: &Peers) {
         match event {
             WriterEvent::Created { reader, .. } => self.partition.set_reader(reader),
-            WriterEvent::Written { ready_number, frame, .. } => {
+            WriterEvent::Written { ready_number, active_base_offset, frame, .. } => {
+                if let Phase::Open(open_replica) = &mut self.phase {
+                    open_replica.active_base_offset = active_base_offset;
+                }
                 self.partition.set_disk_full(false);
                 self.partition.on_append(frame.as_ref());
                 self.step(Event::Written { ready_number });
@@ -679,16 +695,13 @@ impl OpenReplica {
             return changed;
         }
         if is_local_leader {
-            let placement = partition.placement();
-            let members = || placement.members().filter(|member| replica.in_sync().any(|id| id == member.id));
-            let (in_sync, log_start) = (|| members().map(|member| member.node_id), partition.log_start());
-            let is_reported = self.last_report.as_ref().is_some_and(|last| {
-                (last.epoch, last.log_start) == (epoch, log_start) && in_sync().eq(last.in_sync.iter().copied())
-            });
-            if !is_reported {
-                let report = LeaderReport { leader: leader_node, epoch, in_sync: in_sync().collect(), log_start };
-                peers.leader_cache.report_leadership(partition.group, report.clone());
-                self.last_report = Some(report);
+            let in_sync = partition.members().into_iter().filter(|member| replica.in_sync().any(|id| id == member.id));
+            let current = (epoch, partition.log_start(), in_sync.map(|member| member.node_id).collect());
+            if self.last_report.as_ref() != Some(&current) {
+                let (_, log_start, in_sync) = self.last_report.insert(current);
+                let report =
+                    LeaderReport { leader: leader_node, epoch, in_sync: in_sync.to_vec(), log_start: *log_start };
+                peers.leader_cache.report_leadership(partition.group, report);
             }
         } else if self.last_report.take().is_some() {
             peers.leader_cache.report_step_down(partition.group);

@@ -300,6 +300,7 @@ impl Shard {
             None => self.start_open(partition),
         };
         let Some(driver) = self.slots.get_mut(&slot) else { return command.reject() };
+        driver.prefetch();
         match &mut driver.phase {
             Phase::Opening { pending } => pending.push(command),
             Phase::Offline | Phase::Removed => command.reject(),
@@ -501,7 +502,9 @@ impl Shard {
 
     fn announce_commits(&mut self) {
         while let Some(slot) = self.unannounced_slots.pop() {
-            if let Some(driver) = self.slots.get_mut(&slot).filter(|driver| driver.has_unannounced_commit()) {
+            let Some(driver) = self.slots.get_mut(&slot) else { continue };
+            driver.prefetch();
+            if driver.has_unannounced_commit() {
                 driver.step(Event::AnnounceCommit);
                 self.mark_dirty(slot);
             }
@@ -597,6 +600,7 @@ impl Shard {
             if !driver.wants_tick {
                 continue;
             }
+            driver.prefetch();
             driver.repair(slot, &self.context, &self.sender, &self.writer);
             driver.reclaim_space(slot, &self.context.peers, &self.writer);
             if driver.is_disk_hung() {
@@ -634,6 +638,7 @@ impl Shard {
             return self.on_log_closed(slot);
         }
         let Some(driver) = self.slots.get_mut(&slot) else { return };
+        driver.prefetch();
         driver.on_disk_event(event, &self.context.peers);
         self.mark_dirty(slot);
     }

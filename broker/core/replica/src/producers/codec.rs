@@ -22,7 +22,7 @@
 //!        i64  producer id, i64 first offset, i64 last offset, i64 last stable offset
 //! ```
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -141,7 +141,7 @@ fn decode_state(input: &mut &[u8]) -> Result<State, DecodeError> {
     if count > input.len() / PRODUCER_BYTES {
         return Err(DecodeError::Truncated { what: "its producers" });
     }
-    let mut producers = HashMap::with_capacity(count);
+    let mut producers = foldhash::HashMap::with_capacity_and_hasher(count, Default::default());
     let mut open_transactions = BTreeMap::new();
     let mut last_id = -1;
     for _ in 0..count {

@@ -60,7 +60,7 @@ pub struct ProducerState(Option<Box<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    producers: HashMap<i64, Producer>,
+    producers: foldhash::HashMap<i64, Producer>,
     /// Number of producers with a committed batch. Others stay only while they have pending
     /// batches.
     committed_producers: usize,

@@ -49,6 +49,10 @@ impl AbortedList {
         Some((self.0.get_min()?.0, self.0.get_max()?.0))
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// A cheap comparison with an earlier list of the same log.
     pub fn has_changed_since(&self, earlier: &AbortedList) -> bool {
         self.0.len() != earlier.0.len() || self.marker_offset_range() != earlier.marker_offset_range()

@@ -11,6 +11,8 @@ mod damage_tests;
 pub(crate) mod files;
 mod format;
 #[cfg(test)]
+mod index_tests;
+#[cfg(test)]
 mod power_loss_tests;
 mod queue;
 mod replay;

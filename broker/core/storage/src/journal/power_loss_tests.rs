@@ -142,7 +142,7 @@ impl World {
         let (model, log) = (&mut self.models[n], self.logs[n].as_mut().unwrap());
         let value = format!("{:016x}", self.random).repeat(len / 16 + 1);
         let row = (NOW, Some(&*key), Some(&*value));
-        log.append(&[keyed_batch(log.end_offset(), model.term + 1, Compression::None, None, &[row])], NOW)?;
+        log.append_for_journal(&[keyed_batch(log.end_offset(), model.term + 1, Compression::None, None, &[row])], NOW)?;
         model.values.push(value.into());
         if let Some(mut batch) = journal.batch()
             && log.journal(&mut batch)

@@ -1,8 +1,7 @@
 //! Appends complete, numbered frames to the end of the log. Each byte is written once.
 //!
-//! For each segment it touches, a call makes one vectored write to `.log` and one write to
-//! `.entries`, plus one each to `.index` and `.timeindex` at the end of an index interval. The
-//! payload is not copied. An error leaves the log unchanged.
+//! For each segment it touches, a call makes one vectored write to `.log` and at most one to each
+//! index. The payload is not copied. An error leaves the log unchanged.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -63,7 +62,14 @@ impl Log {
     /// After an error nothing is appended; if the disk was full, the same call may succeed later.
     /// Entries are durable only after a sync.
     pub fn append(&mut self, frames: &[Bytes], now_ms: i64) -> Result<()> {
-        self.change_active_segment(|log| log.append_all(frames, now_ms))
+        self.change_active_segment(|log| log.append_all(frames, now_ms, false))
+    }
+
+    /// Like [`Log::append`], for frames that will be offered to the journal. If it can take them, their
+    /// index entries may stay in memory until the segment is synced.
+    pub fn append_for_journal(&mut self, frames: &[Bytes], now_ms: i64) -> Result<()> {
+        let defers_indexes = self.sync.frames.is_journaling();
+        self.change_active_segment(|log| log.append_all(frames, now_ms, defers_indexes))
     }
 
     /// Runs an atomic change of the active segment, during which no reader replaces its indexes.
@@ -82,7 +88,7 @@ impl Log {
         }
     }
 
-    fn append_all(&mut self, frames: &[Bytes], now_ms: i64) -> Result<()> {
+    fn append_all(&mut self, frames: &[Bytes], now_ms: i64, defers_indexes: bool) -> Result<()> {
         self.shared.check_online()?;
         self.now_ms = now_ms;
         let end = self.end();
@@ -91,7 +97,7 @@ impl Log {
         let mut changes = PendingChanges::default();
         let mut rest = frames;
         while !rest.is_empty() {
-            match self.append_to_active_segment(rest, &mut changes) {
+            match self.append_to_active_segment(rest, &mut changes, defers_indexes) {
                 Ok(count) => rest = &rest[count..],
                 Err(error) => {
                     self.undo(active, end, &changes);
@@ -134,7 +140,12 @@ impl Log {
     }
 
     /// Appends as many frames as fit in the active segment, at least one, and returns how many.
-    fn append_to_active_segment(&mut self, frames: &[Bytes], changes: &mut PendingChanges) -> Result<usize> {
+    fn append_to_active_segment(
+        &mut self,
+        frames: &[Bytes],
+        changes: &mut PendingChanges,
+        defers_indexes: bool,
+    ) -> Result<usize> {
         let first = validate_frame(&frames[0], self.end())?;
         let needs_roll = match &self.active {
             None => true,
@@ -151,6 +162,7 @@ impl Log {
             index_frames(&self.config, active, previous_end, last_epoch_term, frames, &mut changes.epochs)?;
         let files = active.segment.open()?;
         write(&active.segment, &files, &active.indexer, &indexer_state, &frames[..count])?;
+        write_indexes(&active.segment, &files, &active.indexer, &indexer_state, defers_indexes)?;
         let indexer_state = active.indexer.state;
         active.indexer.reset(indexer_state);
         self.sync.log_written(&self.env, &active.segment, &files);
@@ -237,13 +249,10 @@ impl Log {
         let files = active.segment.open()?;
         let before = active.indexer.state;
         active.indexer.add_time_index_entry();
-        let written = append_index(&files.timeindex, &active.indexer.timeindex, before.timeindex, TIME_INDEX_ENTRY_LEN);
+        let written = write_indexes(&active.segment, &files, &active.indexer, &before, false);
         let indexer_state = active.indexer.state;
         active.indexer.reset(before);
-        if let Err(e) = written {
-            truncate_to_state(&active.segment, &before);
-            return Err(Error::io("write", &active.segment.path(FileKind::TimeIndex), e));
-        }
+        written.inspect_err(|_| truncate_to_state(&active.segment, &before))?;
         Ok(Some(SealedSegment { segment: active.segment.clone(), files, indexer_state, end_offset: self.end_offset }))
     }
 
@@ -391,21 +400,23 @@ fn write(
             fs::write_all_vectored_at(&*files.log, &mut slices, before.position.into())
         }
     });
-    written.map_err(|e| Error::io("write", &segment.path(FileKind::Log), e))?;
-    let write_index = |file, bytes: &[u8], entry_count, entry_len, file_kind| {
-        append_index(file, bytes, entry_count, entry_len).map_err(|e| Error::io("write", &segment.path(file_kind), e))
+    written.map_err(|e| Error::io("write", &segment.path(FileKind::Log), e))
+}
+
+fn write_indexes(
+    segment: &Segment,
+    files: &SegmentFiles,
+    indexer: &Indexer,
+    before: &IndexerState,
+    can_defer: bool,
+) -> Result<()> {
+    let write_index = |index: &IndexFile, bytes: &[u8], entry_count: u32, entry_len: usize, file_kind| {
+        let appended = index.append(entry_count as usize * entry_len, bytes, can_defer);
+        appended.map_err(|e| Error::io("write", &segment.path(file_kind), e))
     };
     write_index(&files.entries, &indexer.entries, before.entries, ENTRY_LEN, FileKind::Entries)?;
     write_index(&files.index, &indexer.index, before.index, OFFSET_INDEX_ENTRY_LEN, FileKind::Index)?;
     write_index(&files.timeindex, &indexer.timeindex, before.timeindex, TIME_INDEX_ENTRY_LEN, FileKind::TimeIndex)
-}
-
-fn append_index(index: &IndexFile, bytes: &[u8], entry_count: u32, entry_len: usize) -> std::io::Result<()> {
-    match index.file() {
-        _ if bytes.is_empty() => Ok(()),
-        Some(file) => fs::write_all_at(&**file, bytes, u64::from(entry_count) * entry_len as u64),
-        None => Err(std::io::Error::other("the index is no longer written")),
-    }
 }
 
 /// Truncates the files to their published lengths after a failed append. If that fails, the next
@@ -416,6 +427,7 @@ fn truncate_to_state(segment: &Arc<Segment>, indexer_state: &IndexerState) {
             tracing::debug!(error = %e, "a failed append's bytes stay until they are overwritten");
         }
     };
+    let index_lens = segment.truncate_index_tails(indexer_state);
     let files = match segment.open() {
         Ok(files) => files,
         Err(error) => {
@@ -424,14 +436,9 @@ fn truncate_to_state(segment: &Arc<Segment>, indexer_state: &IndexerState) {
         }
     };
     truncate(&*files.log, indexer_state.position.into());
-    let indexes = [
-        (&files.entries, indexer_state.entries, ENTRY_LEN),
-        (&files.index, indexer_state.index, OFFSET_INDEX_ENTRY_LEN),
-        (&files.timeindex, indexer_state.timeindex, TIME_INDEX_ENTRY_LEN),
-    ];
-    for (index, entries, len) in indexes {
+    for ((_, index), len) in files.indexes().into_iter().zip(index_lens) {
         if let Some(file) = index.file() {
-            truncate(&**file, u64::from(entries) * len as u64);
+            truncate(&**file, len as u64);
         }
     }
 }

@@ -474,3 +474,18 @@ fn an_unreadable_segment_does_not_hide_other_segments() {
         }
     }
 }
+
+/// Releases up to 0.4.0 wrote them with `preallocate=true`.
+#[test]
+fn zeros_after_the_last_frame_are_no_loss() {
+    for same_boot in [true, false] {
+        let (temp, env) = (tempfile::tempdir().unwrap(), Env::default());
+        let expected = fetch_all(&filled_log(&env, temp.path(), 5));
+        let file = std::fs::File::options().write(true).open(name::path(temp.path(), 0, FileKind::Log)).unwrap();
+        file.set_len(1 << 20).unwrap();
+        let (mut log, _) = open(&env, temp.path(), OpenHint { checkpoint: None, same_boot }).unwrap();
+        assert_eq!((log.report().truncated_bytes, log.report().is_tail_damaged), (0, false));
+        log.append(&[single_batch(5)], NOW).unwrap();
+        assert!(fetch_all(&log) == [&expected, &single_batch(5)[..]].concat());
+    }
+}

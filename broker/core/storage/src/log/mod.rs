@@ -45,6 +45,7 @@ use uuid::Uuid;
 use crate::env::Env;
 use crate::error::Result;
 use crate::fs::{FencedFs, Fs};
+use crate::prefetch::prefetch;
 use crate::reader::LogReader;
 use crate::segment::Segment;
 use crate::segment::indexer::Indexer;
@@ -151,6 +152,18 @@ impl Log {
     pub fn log_start_at_last_roll(&self) -> i64 {
         let view = self.shared.view.load_full();
         view.segments.last().and_then(|segment| segment.header().ok()).map_or(0, |header| header.log_start_offset)
+    }
+
+    /// Loads what an append needs into the CPU's cache.
+    pub fn prefetch(&self) {
+        prefetch(self);
+        prefetch(&*self.shared);
+        self.active.iter().for_each(|active| prefetch(&*active.segment));
+    }
+
+    /// The base offset of the segment that is appended to.
+    pub fn active_base_offset(&self) -> Option<i64> {
+        self.active.as_ref().map(|active| active.segment.base_offset)
     }
 
     /// Raft index of the next entry.

@@ -196,7 +196,11 @@ impl Rescan<'_> {
         }
         let indexer_state = IndexerState {
             position: restart_point.position,
-            control_bytes: index::control_bytes(&indexes.entries[..entry_number * ENTRY_LEN], restart_point.position),
+            control_bytes: index::control_bytes(
+                &indexes.entries[..entry_number * ENTRY_LEN],
+                0,
+                restart_point.position,
+            ),
             entries: entry_number as u32,
             index: index_entry_count as u32,
             timeindex: time_entry_count as u32,
@@ -288,15 +292,17 @@ impl Rescan<'_> {
 
     /// Replaces an index file's entries from `first_entry` on. Entries up to the checkpoint are
     /// durable and must remain so. Within one boot the file may be memory-mapped, so a new file
-    /// replaces it. After a reboot it cannot be mapped, so only its tail is written.
+    /// replaces it, unless it only lacks entries. Otherwise only its tail is written.
     fn write_index(&self, file_kind: FileKind, bytes: &[u8], first_entry: u32, entry_len: usize) -> Result<()> {
         let path = self.segment.path(file_kind);
         let position = first_entry as usize * entry_len;
         if self.same_boot {
             let mut contents = frame::read(&*self.env.fs, &path)?.unwrap_or_default();
-            contents.truncate(position);
-            contents.extend_from_slice(bytes);
-            return ownership::replace(&*self.env.fs, &path, &contents);
+            if !contents.get(position..).is_some_and(|existing| bytes.starts_with(existing)) {
+                contents.truncate(position);
+                contents.extend_from_slice(bytes);
+                return ownership::replace(&*self.env.fs, &path, &contents);
+            }
         }
         let file = self.env.fs.open(&path, Mode::Create).map_err(|e| Error::io("open", &path, e))?;
         fs::write_all_at(&*file, bytes, position as u64).map_err(|e| Error::io("write", &path, e))?;

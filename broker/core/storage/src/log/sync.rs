@@ -287,7 +287,8 @@ impl Log {
         {
             let has_changed =
                 |n: usize| previous.is_none_or(|previous| previous.0 != base || previous.1[n] != entry_counts[n]);
-            let files = self.reader().with_view(|_| active.segment.open())?;
+            let files =
+                self.reader().with_view(|_| active.segment.flush_indexes().and_then(|()| active.segment.open()))?;
             for (_, (file_kind, index)) in files.indexes().into_iter().enumerate().filter(|(n, _)| has_changed(*n)) {
                 let target = |file| SyncTarget::file(&self.env, file, active.segment.path(file_kind));
                 targets.extend(index.file().map(target));

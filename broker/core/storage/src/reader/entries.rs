@@ -10,6 +10,7 @@ use super::range::CHUNK_BYTES;
 use super::{FileRange, LogReader, OpenSegment, segment_of_entry};
 use crate::error::{Error, Result};
 use crate::log::View;
+use crate::segment::map::IndexBytes;
 use crate::segment::name::FileKind;
 use crate::segment::{Segment, index};
 
@@ -25,7 +26,7 @@ pub(crate) struct EntryRun<'a> {
     pub(crate) segment: &'a Arc<Segment>,
     pub(crate) range: FileRange,
     /// The segment's `.entries` file, and the run's slots in it.
-    entries: &'a [u8],
+    entries: &'a IndexBytes,
     pub(super) slots: Range<usize>,
 }
 

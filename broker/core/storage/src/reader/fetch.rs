@@ -9,6 +9,7 @@ use super::{FileRange, LogReader, OpenSegment};
 use crate::error::{Error, Result};
 use crate::log::View;
 use crate::segment::index;
+use crate::segment::map::IndexBytes;
 use crate::segment::name::FileKind;
 
 /// Whole data batches of one segment or chunk.
@@ -139,7 +140,7 @@ impl LogReader {
 
 /// The end of the last frame that ends at most `max_bytes` after `position`: where the next one
 /// begins, or `limit`.
-fn end_position_within(entries: &[u8], position: u32, limit: u32, max_bytes: u32) -> u32 {
+fn end_position_within(entries: &IndexBytes, position: u32, limit: u32, max_bytes: u32) -> u32 {
     if limit.saturating_sub(position) <= max_bytes {
         return limit;
     }
@@ -155,7 +156,7 @@ impl OpenSegment {
     }
 
     /// The positions of the frames that `entries` lists as a run of control frames.
-    fn control_run(&self, entries: &[u8], slots: Range<usize>) -> Result<Range<u32>> {
+    fn control_run(&self, entries: &IndexBytes, slots: Range<usize>) -> Result<Range<u32>> {
         let listed = self.listed_position(entries, slots.start)..self.listed_position(entries, slots.end);
         if self.segment.verified.is_control_run(&listed) { Ok(listed) } else { self.positions_of(entries, slots) }
     }
@@ -163,7 +164,7 @@ impl OpenSegment {
     /// The batches from the one at `position` up to `end_position`, with one range for each run
     /// between control frames. Validates the slots that bound a range; the range itself detects a
     /// control frame within it.
-    fn slice(&self, entries: &[u8], position: u32, end_position: u32) -> Result<FetchSlice> {
+    fn slice(&self, entries: &IndexBytes, position: u32, end_position: u32) -> Result<FetchSlice> {
         let [first, end] = [position, end_position].map(|position| index::first_entry_at_or_after(entries, position));
         if first >= end
             || index::entry_at(entries, first) != (position, false)

@@ -10,16 +10,17 @@ use super::range::CHUNK_BYTES;
 use super::{FileRange, OpenSegment};
 use crate::error::Result;
 use crate::segment::index::{self, ENTRY_LEN, TIME_INDEX_ENTRY_LEN, TimeOffset};
+use crate::segment::map::IndexBytes;
 use crate::segment::name::FileKind;
 use crate::segment::scan::{self, HeaderScanner};
 
 impl OpenSegment {
     /// The unvalidated position of a slot of `.entries`, or the log's end after the last one.
-    pub(super) fn listed_position(&self, entries: &[u8], slot: usize) -> u32 {
+    pub(super) fn listed_position(&self, entries: &IndexBytes, slot: usize) -> u32 {
         if slot < entries.len() / ENTRY_LEN { index::entry_at(entries, slot).0 } else { self.extent.log_len }
     }
 
-    fn is_listed(&self, entries: &[u8], slot: usize, position: u32, header: &BatchHeader) -> bool {
+    fn is_listed(&self, entries: &IndexBytes, slot: usize, position: u32, header: &BatchHeader) -> bool {
         slot < entries.len() / ENTRY_LEN
             && index::entry_at(entries, slot) == (position, header.is_entry())
             && position as usize + header.size() == self.listed_position(entries, slot + 1) as usize
@@ -45,7 +46,7 @@ impl OpenSegment {
     }
 
     /// Validates consecutive slots of `.entries`, and returns the positions of their frames.
-    pub(super) fn positions_of(&self, entries: &[u8], slots: Range<usize>) -> Result<Range<u32>> {
+    pub(super) fn positions_of(&self, entries: &IndexBytes, slots: Range<usize>) -> Result<Range<u32>> {
         let positions = self.listed_position(entries, slots.start)..self.listed_position(entries, slots.end);
         let mut headers = HeaderScanner::new(Path::new(""), &*self.files.log, positions.start, positions.end);
         for slot in slots {

@@ -20,6 +20,7 @@ use crate::error::{Error, Result, is_media_error};
 use crate::fs::{self, File};
 use crate::remote::cache::PartGuard;
 use crate::segment::continuity::ContinuityChecker;
+use crate::segment::map::IndexBytes;
 use crate::segment::name::FileKind;
 use crate::segment::{Segment, index, scan};
 
@@ -69,12 +70,12 @@ pub enum RangeSource<'a> {
 impl FileRange {
     /// Creates a range of consecutive frames of a segment. `entries` is the content of the
     /// segment's `.entries` file.
-    pub(crate) fn new(opened: &OpenSegment, entries: &[u8], position: u32, len: u32) -> Self {
+    pub(crate) fn new(opened: &OpenSegment, entries: &IndexBytes, position: u32, len: u32) -> Self {
         Self { position: position.into(), len, origin: Origin::Segment(SegmentOrigin::new(opened, entries, position)) }
     }
 
     /// Like [`FileRange::new`], for frames that `entries` lists as record batches.
-    pub(super) fn of_batches(opened: &OpenSegment, entries: &[u8], position: u32, len: u32) -> Self {
+    pub(super) fn of_batches(opened: &OpenSegment, entries: &IndexBytes, position: u32, len: u32) -> Self {
         let origin = SegmentOrigin { excludes_control_frames: true, ..SegmentOrigin::new(opened, entries, position) };
         Self { position: position.into(), len, origin: Origin::Segment(origin) }
     }
@@ -305,7 +306,7 @@ impl FileRange {
 }
 
 impl SegmentOrigin {
-    fn new(opened: &OpenSegment, entries: &[u8], position: u32) -> Self {
+    fn new(opened: &OpenSegment, entries: &IndexBytes, position: u32) -> Self {
         let frames = index::first_entry_at_or_after(entries, position);
         let position_before = |count| frames.checked_sub(count).map(|slot| index::entry_at(entries, slot).0);
         // A damaged slot may point at the previous frame or the header, and the count is then too high.

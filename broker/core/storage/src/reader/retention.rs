@@ -148,7 +148,7 @@ impl Part<'_> {
                 let opened = OpenSegment::new(segment)?;
                 let entries = segment.entries(&opened.files, &opened.extent)?;
                 let first = index::first_entry_at_or_after(&entries, self.skipped_bytes as u32);
-                index::control_bytes(&entries[first * index::ENTRY_LEN..], opened.extent.log_len)
+                index::control_bytes(&entries, first, opened.extent.log_len)
             }
         };
         Ok(self.bytes.saturating_sub(control_bytes.into()))

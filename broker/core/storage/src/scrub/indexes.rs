@@ -6,6 +6,7 @@ use leat_protocol::records::BatchHeader;
 use crate::frame;
 use crate::reader::OpenSegment;
 use crate::segment::index::{self, ENTRY_LEN, OFFSET_INDEX_ENTRY_LEN, OffsetPosition, TIME_INDEX_ENTRY_LEN};
+use crate::segment::map::IndexBytes;
 use crate::segment::name::FileKind;
 
 /// The contents of the three indexes, and the next slot of each.
@@ -25,19 +26,18 @@ impl IndexChecker {
     /// Reads the files by name, to check the frames from `slot` on, of which the first is at
     /// `position` and `offset`. `None` if a file is unreadable or short.
     pub(super) fn new(opened: &OpenSegment, slot: usize, position: u32, offset: i64) -> Option<Self> {
-        let OpenSegment { segment, extent, .. } = opened;
-        let read = |file_kind, len: usize| {
-            let mut bytes = frame::read(&*segment.location().0.fs, &segment.path(file_kind)).ok()??;
-            bytes.truncate(len);
-            (bytes.len() == len).then_some(bytes)
+        let OpenSegment { segment, files, extent, .. } = opened;
+        let read = |file_kind, published: IndexBytes| {
+            let bytes = frame::read(&*segment.location().0.fs, &segment.path(file_kind)).ok()??;
+            Some([bytes.get(..published.len() - published.unwritten().len())?, published.unwritten()].concat())
         };
-        let offsets = read(FileKind::Index, extent.index * OFFSET_INDEX_ENTRY_LEN)?;
-        let times = read(FileKind::TimeIndex, extent.timeindex * TIME_INDEX_ENTRY_LEN)?;
+        let offsets = read(FileKind::Index, segment.index(files, extent).ok()?)?;
+        let times = read(FileKind::TimeIndex, segment.timeindex(files, extent).ok()?)?;
         let is_earlier = |n| segment.base_offset + i64::from(index::time_at(&times, n).offset) < offset;
         let is_before = |n| slot > 0 && index::offset_at(&offsets, n).position < position;
         Some(Self {
             base_offset: segment.base_offset,
-            entries: read(FileKind::Entries, extent.entries * ENTRY_LEN)?,
+            entries: read(FileKind::Entries, segment.entries(files, extent).ok()?)?,
             next_entry: slot,
             next_offset: index::partition_point(extent.index, is_before),
             next_time: index::partition_point(extent.timeindex, is_earlier),

@@ -10,7 +10,7 @@ mod digest;
 mod identity;
 mod indexes;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::Arc;
 

@@ -38,7 +38,7 @@ fn closed_log(directory: &Path, entries: usize) -> OpenHint {
     OpenHint { checkpoint: Some(checkpoint), same_boot: true }
 }
 
-fn files(directory: &Path, is_log: bool) -> Vec<(PathBuf, Vec<u8>)> {
+pub(crate) fn files(directory: &Path, is_log: bool) -> Vec<(PathBuf, Vec<u8>)> {
     let mut paths: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.retain(|path| (path.extension().unwrap() == "log") == is_log);
     paths.sort();
@@ -50,13 +50,13 @@ fn flip(path: &Path, bit: usize) {
     fs::File::options().write(true).open(path).unwrap().write_all_at(&[byte], bit as u64 / 8).unwrap();
 }
 
-fn scrub(log: &Log) {
+pub(crate) fn scrub(log: &Log) {
     let mut scrub = LogScrub::new(log.reader(), 0);
     while scrub.step(1000, 0).unwrap().is_some() {}
 }
 
 /// Each returns what one kind of reader gets from the whole log.
-const READERS: [fn(&Log) -> Vec<u8>; 7] = [
+pub(crate) const READERS: [fn(&Log) -> Vec<u8>; 7] = [
     fetch_all,
     |log| each_entry(log, three_entries),
     |log| each_entry(log, |reader, index| reader.entry_header(index).unwrap()),

@@ -25,14 +25,30 @@ pub(crate) struct TimeOffset {
     pub(crate) offset: u32,
 }
 
-fn be_u32(bytes: &[u8], at: usize) -> u32 {
-    let mut field = [0; 4];
-    field.copy_from_slice(&bytes[at..at + 4]);
-    u32::from_be_bytes(field)
+/// The bytes of an index. They need not be contiguous, but each entry is.
+pub(crate) trait IndexSlice {
+    fn byte_len(&self) -> usize;
+    fn field<const N: usize>(&self, at: usize) -> [u8; N];
+}
+
+impl<T: AsRef<[u8]> + ?Sized> IndexSlice for T {
+    fn byte_len(&self) -> usize {
+        self.as_ref().len()
+    }
+
+    fn field<const N: usize>(&self, at: usize) -> [u8; N] {
+        let mut field = [0; N];
+        field.copy_from_slice(&self.as_ref()[at..at + N]);
+        field
+    }
+}
+
+fn be_u32(bytes: &(impl IndexSlice + ?Sized), at: usize) -> u32 {
+    u32::from_be_bytes(bytes.field(at))
 }
 
 /// Entry `n` of an `.index`.
-pub(crate) fn offset_at(index: &[u8], n: usize) -> OffsetPosition {
+pub(crate) fn offset_at(index: &(impl IndexSlice + ?Sized), n: usize) -> OffsetPosition {
     OffsetPosition {
         offset: be_u32(index, n * OFFSET_INDEX_ENTRY_LEN),
         position: be_u32(index, n * OFFSET_INDEX_ENTRY_LEN + 4),
@@ -40,23 +56,21 @@ pub(crate) fn offset_at(index: &[u8], n: usize) -> OffsetPosition {
 }
 
 /// Entry `n` of a `.timeindex`.
-pub(crate) fn time_at(index: &[u8], n: usize) -> TimeOffset {
+pub(crate) fn time_at(index: &(impl IndexSlice + ?Sized), n: usize) -> TimeOffset {
     let at = n * TIME_INDEX_ENTRY_LEN;
-    let mut timestamp = [0; 8];
-    timestamp.copy_from_slice(&index[at..at + 8]);
-    TimeOffset { timestamp: i64::from_be_bytes(timestamp), offset: be_u32(index, at + 8) }
+    TimeOffset { timestamp: i64::from_be_bytes(index.field(at)), offset: be_u32(index, at + 8) }
 }
 
 /// Entry `n` of an `.entries`: position and whether it is a control frame.
-pub(crate) fn entry_at(entries: &[u8], n: usize) -> (u32, bool) {
+pub(crate) fn entry_at(entries: &(impl IndexSlice + ?Sized), n: usize) -> (u32, bool) {
     let entry = be_u32(entries, n * ENTRY_LEN);
     (entry & !CONTROL_FRAME_BIT, entry & CONTROL_FRAME_BIT != 0)
 }
 
-/// The size of the control frames in a run of `.entries` whose last frame ends at position `end`.
-pub(crate) fn control_bytes(entries: &[u8], mut end: u32) -> u32 {
+/// The size of the control frames from entry `first` on. The last frame ends at position `end`.
+pub(crate) fn control_bytes(entries: &(impl IndexSlice + ?Sized), first: usize, mut end: u32) -> u32 {
     let mut bytes = 0;
-    for (position, is_control) in (0..entries.len() / ENTRY_LEN).rev().map(|n| entry_at(entries, n)) {
+    for (position, is_control) in (first..entries.byte_len() / ENTRY_LEN).rev().map(|n| entry_at(entries, n)) {
         let len = end.saturating_sub(position);
         bytes += if is_control { len } else { 0 };
         end -= len;
@@ -79,8 +93,8 @@ pub(crate) fn partition_point(len: usize, mut is_before: impl FnMut(usize) -> bo
 }
 
 /// The last entry of `.index` with an offset <= `offset` and a position below `end`.
-pub(crate) fn floor_offset(index: &[u8], offset: u32, end: u32) -> Option<OffsetPosition> {
-    let n = partition_point(index.len() / OFFSET_INDEX_ENTRY_LEN, |n| {
+pub(crate) fn floor_offset(index: &(impl IndexSlice + ?Sized), offset: u32, end: u32) -> Option<OffsetPosition> {
+    let n = partition_point(index.byte_len() / OFFSET_INDEX_ENTRY_LEN, |n| {
         let entry = offset_at(index, n);
         entry.offset <= offset && entry.position < end
     });
@@ -88,8 +102,8 @@ pub(crate) fn floor_offset(index: &[u8], offset: u32, end: u32) -> Option<Offset
 }
 
 /// The number of the first entry of `.entries` at or past `position`.
-pub(crate) fn first_entry_at_or_after(entries: &[u8], position: u32) -> usize {
-    partition_point(entries.len() / ENTRY_LEN, |n| entry_at(entries, n).0 < position)
+pub(crate) fn first_entry_at_or_after(entries: &(impl IndexSlice + ?Sized), position: u32) -> usize {
+    partition_point(entries.byte_len() / ENTRY_LEN, |n| entry_at(entries, n).0 < position)
 }
 
 pub(crate) fn put_offset(out: &mut Vec<u8>, entry: OffsetPosition) {
@@ -109,9 +123,14 @@ pub(crate) fn put_entry(out: &mut Vec<u8>, position: u32, is_control: bool) {
 
 /// Checks that the indexes are ascending and point into a log of `log_len` bytes. A page that was
 /// never written fails this check.
-pub(crate) fn check(index: &[u8], timeindex: &[u8], entries: &[u8], log_len: u32) -> Result<(), &'static str> {
+pub(crate) fn check(
+    index: &(impl IndexSlice + ?Sized),
+    timeindex: &(impl IndexSlice + ?Sized),
+    entries: &(impl IndexSlice + ?Sized),
+    log_len: u32,
+) -> Result<(), &'static str> {
     let mut previous = OffsetPosition { offset: 0, position: 0 };
-    for n in 0..index.len() / OFFSET_INDEX_ENTRY_LEN {
+    for n in 0..index.byte_len() / OFFSET_INDEX_ENTRY_LEN {
         let entry = offset_at(index, n);
         if entry.position <= previous.position
             || (n > 0 && entry.offset <= previous.offset)
@@ -122,7 +141,7 @@ pub(crate) fn check(index: &[u8], timeindex: &[u8], entries: &[u8], log_len: u32
         previous = entry;
     }
     let mut previous = TimeOffset { timestamp: -1, offset: 0 };
-    for n in 0..timeindex.len() / TIME_INDEX_ENTRY_LEN {
+    for n in 0..timeindex.byte_len() / TIME_INDEX_ENTRY_LEN {
         let entry = time_at(timeindex, n);
         if entry.timestamp <= previous.timestamp || (n > 0 && entry.offset <= previous.offset) {
             return Err("its .timeindex does not ascend");
@@ -130,7 +149,7 @@ pub(crate) fn check(index: &[u8], timeindex: &[u8], entries: &[u8], log_len: u32
         previous = entry;
     }
     let mut previous = 0;
-    for n in 0..entries.len() / ENTRY_LEN {
+    for n in 0..entries.byte_len() / ENTRY_LEN {
         let (position, _) = entry_at(entries, n);
         if position <= previous || position >= log_len {
             return Err("its .entries does not ascend");

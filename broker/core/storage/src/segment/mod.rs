@@ -6,6 +6,7 @@
 //! verified  verified ranges               continuity  offsets and terms, which no checksum covers
 //! index     index lookups       indexer   builds index entries
 //! map       mapped index files  fault     unreadable pages of mappings
+//! index_tail  index entries that are not written yet
 //! scan      sequential, validated reads of frames
 //! rebuild   rebuilds the indexes from the log
 //! ```
@@ -19,6 +20,7 @@ pub(crate) mod continuity;
 mod fault;
 pub(crate) mod header;
 pub(crate) mod index;
+mod index_tail;
 pub(crate) mod indexer;
 pub(crate) mod map;
 pub(crate) mod name;
@@ -73,6 +75,8 @@ pub(crate) struct Segment {
     /// time before them. Otherwise `i64::MAX`.
     records_written_ms: AtomicI64,
     files: ArcSwapOption<SegmentFiles>,
+    /// In the order of [`FileKind::INDEXES`]. They outlive the open files, but not a rebuild.
+    index_tails: Mutex<Option<[Arc<index_tail::IndexTail>; 3]>>,
     open_lock: Mutex<NameOwner>,
     recently_used: AtomicBool,
     pub(crate) verified: VerifiedRanges,
@@ -158,6 +162,7 @@ impl Segment {
             control_bytes: AtomicU32::new(0),
             records_written_ms: AtomicI64::new(i64::MAX),
             files: ArcSwapOption::empty(),
+            index_tails: Mutex::default(),
             open_lock: Mutex::new(NameOwner::This),
             recently_used: AtomicBool::new(false),
             verified: VerifiedRanges::empty(),
@@ -289,6 +294,7 @@ impl Segment {
     /// once they are mapped.
     pub(crate) fn seal(&self) {
         self.is_active.store(false, Ordering::Release);
+        *self.index_tails.lock() = None;
     }
 
     /// Loads the published extent. The module documentation explains why the load order matters.
@@ -439,14 +445,18 @@ impl Segment {
             }
             Ok(file)
         };
+        let open_index = |file_kind, len, tail: Arc<index_tail::IndexTail>| {
+            open(file_kind, tail.up_to(len).start).map(|file| IndexFile::growing(file, tail))
+        };
+        let [index, timeindex, entries] = self.index_tails.lock().get_or_insert_default().clone();
         // Open `.entries` first: its name alone proves that Leat created the directory, even if a
         // crash leaves a new log's files empty.
-        let entries = open(FileKind::Entries, extent.entries * ENTRY_LEN)?;
+        let entries = open_index(FileKind::Entries, extent.entries * ENTRY_LEN, entries)?;
         Ok(SegmentFiles {
             log: open(FileKind::Log, extent.log_len as usize)?,
-            index: IndexFile::growing(open(FileKind::Index, extent.index * OFFSET_INDEX_ENTRY_LEN)?),
-            timeindex: IndexFile::growing(open(FileKind::TimeIndex, extent.timeindex * TIME_INDEX_ENTRY_LEN)?),
-            entries: IndexFile::growing(entries),
+            index: open_index(FileKind::Index, extent.index * OFFSET_INDEX_ENTRY_LEN, index)?,
+            timeindex: open_index(FileKind::TimeIndex, extent.timeindex * TIME_INDEX_ENTRY_LEN, timeindex)?,
+            entries,
         })
     }
 
@@ -576,7 +586,7 @@ impl Segment {
         let offset = self.base_offset + last_time.map_or(0, |time| i64::from(time.offset));
         *self.unchecked_times.lock() = Some(TimeIndexEnd { timestamp: max_timestamp, offset, log_len });
         self.max_timestamp.store(max_timestamp, Ordering::Release);
-        self.control_bytes.store(index::control_bytes(&entries, log_len), Ordering::Release);
+        self.control_bytes.store(index::control_bytes(&entries, 0, log_len), Ordering::Release);
         self.extent.store(u64::from(log_len) << 32 | relative_end_offset, Ordering::Release);
         Ok(())
     }

@@ -165,6 +165,7 @@ impl Segment {
         }
         self.files.store(None);
         self.repair.generation.fetch_add(1, Ordering::AcqRel);
+        *self.index_tails.lock() = None;
         builder.save(&*self.env.fs)?;
         self.publish(&builder.indexer.state, builder.end_offset.max(self.extent().end_offset));
         *self.unchecked_times.lock() = None;

@@ -198,7 +198,7 @@ pub(crate) fn header_at(file: &dyn File, position: u32) -> std::io::Result<Batch
 pub(crate) fn has_batch(
     file: &dyn File,
     positions: std::ops::Range<u32>,
-    offset_index: &[u8],
+    offset_index: &(impl index::IndexSlice + ?Sized),
     base_offset: i64,
     time: TimeOffset,
 ) -> bool {

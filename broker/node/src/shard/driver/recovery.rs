@@ -83,7 +83,7 @@ impl ReplicaDriver {
         if std::mem::replace(&mut open_replica.inventory_checked_index, applied) == applied {
             return false;
         }
-        let active_base_offset = self.partition.active_base_offset();
+        let active_base_offset = open_replica.active_base_offset;
         // The first segment starts with entries that have no records.
         let has_applied_record = open_replica.inventory_segment.is_none()
             || active_base_offset < Some(open_replica.replica.applied_end_offset());
