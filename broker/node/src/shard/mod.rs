@@ -10,6 +10,7 @@
 
 mod command;
 mod driver;
+mod flush;
 mod hold;
 mod inventory_updates;
 mod lag;
@@ -19,6 +20,7 @@ mod machine;
 mod open;
 mod pacer;
 mod pending_deletions;
+mod tick;
 mod ticker;
 
 use std::sync::Arc;
@@ -26,7 +28,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use foldhash::HashMap;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_storage::{Env, GroupId, Inventory, StagedSnapshot};
 use tokio::sync::{mpsc, oneshot};
 
@@ -53,9 +54,6 @@ use leat_disk::{Job, Pool, SharedHardStateStore, Slot, Writer, WriterEvent};
 
 /// Maximum number of commands processed before the affected replicas are flushed.
 const COMMAND_BATCH_MAX: usize = 512;
-
-/// Replicas are flushed sooner if this many are affected, while they are still in the CPU's cache.
-const DIRTY_SLOTS_MAX: usize = 32;
 
 /// Backoff between attempts to open a log when the disk is full or the process is out of file
 /// descriptors.
@@ -453,64 +451,6 @@ impl Shard {
         self.slots.keys().copied().collect()
     }
 
-    fn mark_dirty(&mut self, slot: Slot) {
-        if let Some(driver) = self.slots.get_mut(&slot)
-            && !std::mem::replace(&mut driver.dirty, true)
-        {
-            self.dirty_slots.push(slot);
-        }
-    }
-
-    fn flush_if_many(&mut self) {
-        if self.dirty_slots.len() >= DIRTY_SLOTS_MAX {
-            self.flush();
-        }
-    }
-
-    fn flush(&mut self) {
-        let now = now_ms();
-        let dirty_slots = std::mem::take(&mut self.dirty_slots);
-        for &slot in &dirty_slots {
-            if let Some(driver) = self.slots.get_mut(&slot) {
-                driver.dirty = false;
-                driver.flush(
-                    slot,
-                    now,
-                    &mut ShardIo {
-                        writer: &self.writer,
-                        context: &self.context,
-                        links: &mut self.links,
-                        sender: &self.sender,
-                    },
-                );
-                if driver.has_unannounced_commit() {
-                    self.unannounced_slots.push(slot);
-                }
-                if driver.track_applied_index(&self.context) {
-                    self.inventory_updates.slots.push_back(slot);
-                }
-                driver.wants_tick = driver.needs_tick();
-                if driver.wants_tick && !std::mem::replace(&mut driver.is_tick_scheduled, true) {
-                    self.ticking_slots.push(slot);
-                }
-            }
-        }
-        if self.hold.is_some() {
-            self.advance_hold(&dirty_slots);
-        }
-    }
-
-    fn announce_commits(&mut self) {
-        while let Some(slot) = self.unannounced_slots.pop() {
-            let Some(driver) = self.slots.get_mut(&slot) else { continue };
-            driver.prefetch();
-            if driver.has_unannounced_commit() {
-                driver.step(Event::AnnounceCommit);
-                self.mark_dirty(slot);
-            }
-        }
-    }
-
     fn on_snapshot_staged(&mut self, slot: Slot, staged: std::io::Result<Box<StagedSnapshot>>) {
         if let Some(driver) = self.slots.get_mut(&slot) {
             driver.on_snapshot_staged(slot, staged, &self.writer);
@@ -560,66 +500,6 @@ impl Shard {
                 Err(error) => callback(Err(error.into())),
             }
         });
-    }
-
-    fn find_corrupt_logs(&mut self) {
-        let corrupt_segments = self.context.env.corrupt_segments();
-        let has_new_corruption = std::mem::replace(&mut self.corrupt_segments, corrupt_segments) != corrupt_segments;
-        if has_new_corruption {
-            for slot in self.all_slots() {
-                if self.slots.get_mut(&slot).is_some_and(|driver| driver.check_corruption(&self.context.peers)) {
-                    self.mark_dirty(slot);
-                }
-            }
-        }
-    }
-
-    fn tick_standalone(&mut self) {
-        self.update_inventory();
-        self.find_corrupt_logs();
-        self.flush();
-        for slot in std::mem::take(&mut self.ticking_slots) {
-            let Some(driver) = self.slots.get_mut(&slot) else { continue };
-            driver.is_tick_scheduled = false;
-            driver.repair(slot, &self.context, &self.sender, &self.writer);
-            self.mark_dirty(slot);
-        }
-    }
-
-    fn tick(&mut self) {
-        self.balance_if_due();
-        self.shed_if_due();
-        self.run_paced_tasks();
-        self.update_inventory();
-        self.find_corrupt_logs();
-        let lagging_groups = std::mem::take(&mut self.lagging_groups);
-        let paces_heartbeats = self.context.peers.local.cluster_level.load(Ordering::Relaxed) >= INTEGRITY_LEVEL;
-        for slot in std::mem::take(&mut self.ticking_slots) {
-            let Some(driver) = self.slots.get_mut(&slot) else { continue };
-            driver.is_tick_scheduled = false;
-            if !driver.wants_tick {
-                continue;
-            }
-            driver.prefetch();
-            driver.repair(slot, &self.context, &self.sender, &self.writer);
-            driver.reclaim_space(slot, &self.context.peers, &self.writer);
-            if driver.is_disk_hung() {
-                self.context.peers.set_disk_stalled(self.context.peers.local.node_id);
-                driver.transfer_leadership(&self.context.peers);
-            }
-            if paces_heartbeats
-                && driver.partition.group != GroupId::METADATA
-                && let Phase::Open(open_replica) = &mut driver.phase
-            {
-                self.lagging_groups += usize::from(open_replica.replica.share_heartbeats(lagging_groups));
-            }
-            if driver.tick() {
-                self.mark_dirty(slot);
-            } else {
-                driver.is_tick_scheduled = true;
-                self.ticking_slots.push(slot);
-            }
-        }
     }
 
     /// Handles a change of a partition's current or target replicas.
