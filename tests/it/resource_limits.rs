@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use leat_protocol::messages::{FetchRequest, ProduceRequest};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use crate::harness::slow::SlowDisk;
-use crate::harness::{Cluster, Partition, Process, batch, frame, log_of, skip_unless_leat, wait_until};
+use crate::harness::{Cluster, Connection, Partition, Process, batch, frame, log_of, skip_unless_leat, wait_until};
 use crate::http::{get, sample};
 
 /// Creating a segment is retried until it succeeds. Nothing is lost and no restart is needed.
@@ -124,4 +125,37 @@ fn senders_on_slow_links_share_half_of_the_request_memory() {
         });
     }
     assert_eq!(partition.append(records()), 41);
+}
+
+#[test]
+fn senders_that_trickle_are_paused_for_other_requests() {
+    if skip_unless_leat("senders_that_trickle_are_paused_for_other_requests") {
+        return;
+    }
+    let cluster = Cluster::standalone().set(&["queued.max.request.bytes=20500000"]).start();
+    let mut partition = Partition::with_configs(cluster.target(1), "orders", &[]);
+    let records = || batch(&[&"x".repeat(1_000_000)]);
+    let request = frame(9, 1, &partition.produce_request(-1, records()));
+    let (http, is_slow) = (cluster.http_address(1).parse().unwrap(), AtomicBool::new(true));
+    let send = |mut sender: Connection| {
+        let mut sent = 70_000;
+        sender.send_bytes(&request[..sent]);
+        while is_slow.load(Ordering::Relaxed) && sent < 71_000 {
+            sender.send_bytes(&request[sent..=sent]);
+            sent += 1;
+            thread::sleep(Duration::from_millis(50));
+        }
+        sender.send_bytes(&request[sent..]);
+        sender.receive_frame().expect("no sender is disconnected");
+    };
+    thread::scope(|scope| {
+        for sender in [(); 20].map(|()| cluster.connect(1)) {
+            scope.spawn(move || send(sender));
+        }
+        let used_bytes = || sample(&get(http, "/metrics").1, "leat_requests_in_flight_bytes").unwrap();
+        wait_until("they hold the budget", || used_bytes() >= 20e6);
+        assert_eq!(partition.append(records()), 0);
+        is_slow.store(false, Ordering::Relaxed);
+    });
+    assert_eq!(partition.append(records()), 21);
 }

@@ -25,9 +25,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::budget::{Budget, Permit};
+use super::budget::Budget;
 use super::frame::FrameReader;
 use super::outbox::{Outbox, Reply};
+use super::reservation::Reservation;
 use super::service::{Limits, ResponseFuture, Service, StartedRequest};
 use super::tls::Session;
 use super::{CloseReason, Requests};
@@ -48,12 +49,6 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A connection is closed if its client reads nothing of a converted response for this long, and
 /// another conversion needs the memory. The client reconnects and fetches the same records again.
 const CONVERSION_STALL_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A request is slow if its memory is reserved, and no byte of it has arrived for this long.
-const SLOW_REQUEST_MIN: Duration = Duration::from_secs(2);
-
-/// If a request took this long to arrive, the connection's next large one counts as slow from the start.
-const SLOW_LINK_MIN: Duration = Duration::from_secs(1);
 
 /// After a TLS alert, input is discarded until the client closes the connection, or up to these
 /// limits.
@@ -77,13 +72,7 @@ struct Connection<S> {
     reader: FrameReader,
     frames: VecDeque<BytesMut>,
     /// The share of the memory budget that is reserved for the frame that is read or started next.
-    permit: Option<Permit>,
-    progress_at: Instant,
-    /// When `permit` was reserved, while its frame is incomplete.
-    reserved_at: Option<Instant>,
-    is_link_slow: bool,
-    /// The same bytes in [`Requests::slow_share`], if the link is slow, or the frame is and others have waited.
-    slow_permit: Option<Permit>,
+    reservation: Reservation,
     /// Requests that wait for their responses.
     in_flight: VecDeque<InFlightRequest>,
     bytes_in_flight: usize,
@@ -113,11 +102,7 @@ pub async fn serve<S: Service>(
         limits,
         reader: FrameReader::new(limits.frame_bytes_max),
         frames: VecDeque::new(),
-        permit: None,
-        progress_at: Instant::now(),
-        reserved_at: None,
-        is_link_slow: false,
-        slow_permit: None,
+        reservation: Reservation::default(),
         in_flight: VecDeque::new(),
         bytes_in_flight: 0,
         outbox: Outbox::default(),
@@ -195,9 +180,7 @@ impl<S: Service> Connection<S> {
                 && permit_bytes.is_none()
                 && !self.is_full();
             let stalled_since = self.outbox.conversion_stalled_since();
-            let may_be_slow = should_read && self.permit.is_some() && self.slow_permit.is_none();
-            let needs_slow_permit = self.is_link_slow && self.slow_permit.is_none() && self.frames.is_empty();
-            let budget = if needs_slow_permit { &self.service.requests().slow_share } else { &self.budget };
+            let blocks_others = self.reservation.blocks_others(self.service.requests());
             // The clock is read once per iteration.
             let mut now = None;
             tokio::select! {
@@ -229,31 +212,22 @@ impl<S: Service> Connection<S> {
                     }
                     if is_readable {
                         self.read()?;
-                        self.progress_at = *now.insert(Instant::now());
-                        if let Some(reserved_at) = self.reserved_at.take_if(|_| !self.frames.is_empty()) {
-                            self.is_link_slow = self.progress_at - reserved_at >= SLOW_LINK_MIN;
-                        }
+                        self.reservation.on_read(*now.insert(Instant::now()), !self.frames.is_empty());
                     }
                 }
-                permit = budget.acquire(permit_bytes.unwrap_or(0)), if permit_bytes.is_some() => {
-                    self.progress_at = *now.insert(Instant::now());
-                    if needs_slow_permit {
-                        self.slow_permit = Some(permit);
-                    } else {
-                        (self.permit, self.reserved_at) = (Some(permit), now.filter(|_| self.frames.is_empty()));
-                    }
-                }
-                () = blocks_requests(&self.budget, self.progress_at), if may_be_slow => {
-                    let bytes = self.reader.incomplete_frame().map_or(0, |(size, _)| size.min(CHARGE_BYTES_MAX));
-                    let permit = self.service.requests().slow_share.try_acquire(bytes);
-                    self.slow_permit = Some(permit.ok_or(CloseReason::SlowRequest)?);
+                () = self.reservation.acquire(self.service.requests(), permit_bytes.unwrap_or(0), !self.frames.is_empty()),
+                    if permit_bytes.is_some() && muted_until.is_none() => {}
+                () = blocks_others, if should_read => {
+                    let (size, received) = self.reader.incomplete_frame().unwrap_or_default();
+                    self.reservation.confine(self.service.requests(), size.min(CHARGE_BYTES_MAX), received)?;
                     continue;
                 }
                 () = tokio::time::sleep_until(muted_until.unwrap_or(deadline)), if muted_until.is_some() => {}
                 () = blocks_conversions(self.service.requests(), stalled_since), if stalled_since.is_some() => {
                     return Err(CloseReason::ConversionUnread(CONVERSION_STALL_TIMEOUT));
                 }
-                () = &mut timer, if self.in_flight.is_empty() && muted_until.is_none() => {
+                // A client is not idle while the broker keeps it waiting.
+                () = &mut timer, if self.in_flight.is_empty() && muted_until.is_none() && permit_bytes.is_none() => {
                     if Instant::now() < deadline {
                         timer.as_mut().reset(deadline);
                         continue;
@@ -323,7 +297,7 @@ impl<S: Service> Connection<S> {
     /// frame, or for a large one of which `CHARGE_THRESHOLD_BYTES` have arrived. A size prefix
     /// alone reserves nothing.
     fn needed_permit_bytes(&self) -> Option<usize> {
-        if self.permit.is_some() || self.is_full() {
+        if self.reservation.is_granted() || self.is_full() {
             return None;
         }
         let size = match (self.frames.front(), self.reader.incomplete_frame()) {
@@ -341,12 +315,11 @@ impl<S: Service> Connection<S> {
         while !self.is_full() {
             let Some(frame) = self.frames.front().filter(|frame| self.can_start(frame)) else { break };
             let Some(permit) =
-                self.permit.take().or_else(|| self.budget.try_acquire(frame.len().min(CHARGE_BYTES_MAX)))
+                self.reservation.take().or_else(|| self.budget.try_acquire(frame.len().min(CHARGE_BYTES_MAX)))
             else {
                 break;
             };
             let Some(frame) = self.frames.pop_front() else { break };
-            self.slow_permit = None;
             let bytes = frame.len();
             let started_at = *now.get_or_insert_with(Instant::now);
             self.service.requests().overdue.start(self.service.pending_request(), started_at.into_std());
@@ -368,12 +341,6 @@ async fn ready(stream: &TcpStream, wants_read: bool, wants_write: bool) -> io::R
         if is_readable || is_writable { Poll::Ready(Ok((is_readable, is_writable))) } else { Poll::Pending }
     })
     .await
-}
-
-/// Completes once an incomplete request is slow and another request waits for memory.
-async fn blocks_requests(budget: &Budget, progress_at: Instant) {
-    tokio::time::sleep_until(progress_at + SLOW_REQUEST_MIN).await;
-    budget.exhausted().await;
 }
 
 /// Completes once a converted response has stalled for too long and another conversion waits for

@@ -14,6 +14,7 @@ mod listener;
 mod outbox;
 mod overdue_requests;
 mod requests;
+mod reservation;
 mod service;
 mod tls;
 

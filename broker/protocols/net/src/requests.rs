@@ -13,6 +13,8 @@ pub struct Requests {
     pub conversions: ConversionBudget,
     /// The part of `budget` that requests which arrive slowly may keep while others wait.
     pub(crate) slow_share: Arc<Budget>,
+    /// The part for what has arrived of the requests that wait for `slow_share`.
+    pub(crate) paused_share: Arc<Budget>,
     /// Detects requests that get no response in time.
     pub overdue: OverdueDetector,
     /// Rate-limits log lines about closed connections.
@@ -26,6 +28,7 @@ impl Requests {
             conversions: ConversionBudget::new(budget.clone()),
             budget,
             slow_share: Budget::new(budget_bytes / 2),
+            paused_share: Budget::new(budget_bytes / 4),
             overdue: OverdueDetector::default(),
             close_log: CloseLogLimiter::default(),
         }
