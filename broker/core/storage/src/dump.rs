@@ -218,6 +218,8 @@ fn verify_log(
             format!("it begins with entry {first_index} and offset {base}, not with entry {index} and offset {offset}"),
         );
     }
+    let file_len = || file.stat().map(|stat| stat.len).map_err(|e| Error::io("stat", log, e));
+    let scanned_len = file_len()?;
     let mut scanner = scanner(env, log)?;
     scanner.seek(header_len);
     let mut rebuilt = Indexer::new(header.base_offset, IndexerState::empty(header_len, header.base_offset));
@@ -256,7 +258,12 @@ fn verify_log(
         None => report.entries += positions.len() as u64,
     }
     report.bytes += u64::from(scanner.position());
-    check_indexes(env, log, header.base_offset, &positions, &rebuilt, is_last, &mut report.problems)?;
+    let mut mismatches = Vec::new();
+    check_indexes(env, log, header.base_offset, &positions, &rebuilt, is_last, &mut mismatches)?;
+    // If a running broker has appended meanwhile, the indexes are ahead of the scan.
+    if file_len()? == scanned_len {
+        report.problems.append(&mut mismatches);
+    }
     Ok(Some((index, offset)))
 }
 
@@ -285,7 +292,7 @@ fn check_indexes(
     let mut problem = |path: &Path, position: usize, reason: String| {
         problems.push(Problem { path: path.to_owned(), position: position as u64, reason });
     };
-    let may_lack_tail = is_last && directory.parent().is_some_and(|data| crate::journal::files::has_data(env, data));
+    let may_lack_tail = is_last && rebuilt.entries.len() <= entries.len() + crate::segment::index_tail::CAPACITY;
     if entries != rebuilt.entries && !(may_lack_tail && rebuilt.entries.starts_with(&entries)) {
         let mismatch_position = entries
             .iter()
@@ -408,6 +415,20 @@ mod tests {
             assert!(out.contains(line), "{line} is not in\n{out}");
         }
         assert_eq!(out.matches(" value ").count(), 60);
+    }
+
+    #[test]
+    fn verify_reports_no_index_of_a_growing_log() {
+        let (temp, env) = (tempfile::tempdir().unwrap(), Env::default());
+        let mut log = create(&env, temp.path());
+        let mut append = move || log.append(&[control(0, 1)], NOW).unwrap();
+        append();
+        let writer = std::thread::spawn(move || (0..20_000).for_each(|_| append()));
+        while !writer.is_finished() {
+            let problems = verify(&env, temp.path()).unwrap().problems;
+            assert!(problems.iter().all(|it| it.path.extension().unwrap() == "log"), "{problems:?}");
+        }
+        writer.join().unwrap();
     }
 
     #[test]

@@ -8,6 +8,7 @@ use tempfile::TempDir;
 use crate::fs::FaultFs;
 use crate::fs::fault::Call;
 use crate::log::testing::{NOW, control, fault_env, identity, same_boot, sized_batch, small_segments_config};
+use crate::repair::FrameId;
 use crate::scrub::tests::{READERS, files, scrub};
 use crate::segment::name::FileKind;
 use crate::{DataDir, Env, Log, LogConfig, dump};
@@ -68,7 +69,6 @@ fn readers_and_checks_find_the_entries_in_memory() {
     let mut logs = Logs::new();
     for count in [10, 55, 150] {
         logs.append(count);
-        logs.data.journal().commit().unwrap();
         let view = logs.journaled.reader().view().unwrap();
         view.segments.iter().for_each(|segment| segment.close_files());
         logs.assert_same_reads();
@@ -82,7 +82,8 @@ fn readers_and_checks_find_the_entries_in_memory() {
 
 #[test]
 fn the_entries_are_written_before_anything_relies_on_the_files() {
-    let events: [fn(&mut Logs); 5] = [
+    let events: [fn(&mut Logs); 6] = [
+        |logs| assert_eq!(logs.journaled.reader().copy_frames(FrameId::Entry(20)).unwrap().len(), 1),
         |logs| logs.journaled.start_index_sync().map(drop).unwrap(),
         |logs| [&mut logs.journaled, &mut logs.reference].into_iter().for_each(|it| it.roll_segment(NOW).unwrap()),
         |logs| [&mut logs.journaled, &mut logs.reference].into_iter().for_each(|it| it.truncate_from(15).unwrap()),
@@ -122,6 +123,11 @@ fn a_rebuild_replaces_the_entries_in_memory() {
     let mut logs = Logs::new();
     logs.append(20);
     let segment = logs.journaled.reader().view().unwrap().segments[0].clone();
+    logs.disk.set_space(Some(0));
+    segment.index_mismatch(FileKind::Entries);
+    segment.repair_indexes().expect_err("the disk is full");
+    logs.assert_same_reads();
+    logs.disk.set_space(None);
     segment.index_mismatch(FileKind::Entries);
     segment.repair_indexes().unwrap();
     logs.append(20);

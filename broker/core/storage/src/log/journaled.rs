@@ -11,7 +11,6 @@ use super::{Log, Shared, SyncTarget};
 use crate::error::{Error, Result};
 use crate::hard_state::GroupId;
 use crate::journal::{Batch, LARGE_WRITE_BYTES, SegmentId, log_name};
-use crate::segment::Segment;
 
 /// The frames that were appended since the last sync round or journal record.
 #[derive(Debug, Default)]
@@ -63,10 +62,7 @@ impl fmt::Debug for JournaledFile {
 impl Shared {
     /// Syncs the journaled bytes, and then these files.
     pub(super) fn sync(&self, targets: &[Arc<SyncTarget>]) -> Result<()> {
-        // A recovery can do without these entries, but is more exact with them.
-        if let Some(Err(error)) = self.view.load_full().segments.last().map(Segment::flush_indexes) {
-            tracing::debug!(%error, "index entries stay in memory");
-        }
+        self.view.load_full().try_flush_indexes();
         let mut first_error = self.journaled.first_error.lock();
         first_error.clone().map_or(Ok(()), Err)?;
         let journaled = self.journaled.target.lock().take();

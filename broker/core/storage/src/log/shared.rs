@@ -48,6 +48,13 @@ impl View {
         }
     }
 
+    /// Completes the index files. Recovery and repairs can do without that, but are more exact with it.
+    pub(crate) fn try_flush_indexes(&self) {
+        if let Some(Err(error)) = self.segments.last().map(Segment::flush_indexes) {
+            tracing::debug!(%error, "index entries stay in memory");
+        }
+    }
+
     /// Index in `segments` of the last segment that starts at or before `offset`.
     pub(crate) fn segment_index_of(&self, offset: i64) -> Option<usize> {
         self.segments.partition_point(|segment| segment.base_offset <= offset).checked_sub(1)

@@ -40,6 +40,7 @@ impl SegmentFile {
         let Some((env, directory, identity)) = view.segments.last().map(|segment| segment.location()) else {
             return Ok(Vec::new());
         };
+        view.try_flush_indexes();
         let mut absent: Vec<i64> = view.gaps.iter().map(|gap| gap.from).collect();
         if !absent.is_empty() {
             for entry in env.fs.list(&directory).map_err(|e| Error::io("list", &directory, e))? {

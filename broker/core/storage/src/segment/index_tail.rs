@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::fs::{self, File};
 
 /// A multiple of each index's entry size.
-const CAPACITY: usize = 240;
+pub(crate) const CAPACITY: usize = 240;
 
 /// Readers copy the tail, and never wait for a write. Changes must not be concurrent.
 #[derive(Debug, Default)]

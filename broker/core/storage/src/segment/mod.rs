@@ -20,7 +20,7 @@ pub(crate) mod continuity;
 mod fault;
 pub(crate) mod header;
 pub(crate) mod index;
-mod index_tail;
+pub(crate) mod index_tail;
 pub(crate) mod indexer;
 pub(crate) mod map;
 pub(crate) mod name;

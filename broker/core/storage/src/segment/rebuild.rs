@@ -165,8 +165,8 @@ impl Segment {
         }
         self.files.store(None);
         self.repair.generation.fetch_add(1, Ordering::AcqRel);
-        *self.index_tails.lock() = None;
         builder.save(&*self.env.fs)?;
+        *self.index_tails.lock() = None;
         self.publish(&builder.indexer.state, builder.end_offset.max(self.extent().end_offset));
         *self.unchecked_times.lock() = None;
         *writer_state = Some(builder.indexer.state);
