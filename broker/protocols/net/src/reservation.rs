@@ -11,9 +11,10 @@ use tokio::time::{Instant, sleep_until};
 use super::budget::Permit;
 use super::{CloseReason, Requests};
 
-/// While others wait, a request is slow if none of it has arrived for the first time, or not all of it
-/// within the second.
+/// While others wait, a request is slow if no byte of it has arrived for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// It is also slow if it is still incomplete after this time.
 const ARRIVAL_MAX: Duration = Duration::from_secs(3);
 
 /// If a request took this long to arrive, the connection's next large one is slow from the start.

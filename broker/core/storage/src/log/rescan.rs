@@ -297,8 +297,9 @@ impl Rescan<'_> {
         let path = self.segment.path(file_kind);
         let position = first_entry as usize * entry_len;
         if self.same_boot {
-            let mut contents = frame::read(&*self.env.fs, &path)?.unwrap_or_default();
-            if !contents.get(position..).is_some_and(|existing| bytes.starts_with(existing)) {
+            let contents = frame::read(&*self.env.fs, &path)?;
+            if !contents.as_ref().and_then(|it| it.get(position..)).is_some_and(|tail| bytes.starts_with(tail)) {
+                let mut contents = contents.unwrap_or_default();
                 contents.truncate(position);
                 contents.extend_from_slice(bytes);
                 return ownership::replace(&*self.env.fs, &path, &contents);

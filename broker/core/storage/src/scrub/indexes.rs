@@ -28,8 +28,10 @@ impl IndexChecker {
     pub(super) fn new(opened: &OpenSegment, slot: usize, position: u32, offset: i64) -> Option<Self> {
         let OpenSegment { segment, files, extent, .. } = opened;
         let read = |file_kind, published: IndexBytes| {
-            let bytes = frame::read(&*segment.location().0.fs, &segment.path(file_kind)).ok()??;
-            Some([bytes.get(..published.len() - published.unwritten().len())?, published.unwritten()].concat())
+            let mut bytes = frame::read(&*segment.location().0.fs, &segment.path(file_kind)).ok()??;
+            bytes.truncate(published.len() - published.unwritten().len());
+            bytes.extend_from_slice(published.unwritten());
+            (bytes.len() == published.len()).then_some(bytes)
         };
         let offsets = read(FileKind::Index, segment.index(files, extent).ok()?)?;
         let times = read(FileKind::TimeIndex, segment.timeindex(files, extent).ok()?)?;

@@ -2,7 +2,7 @@
 //! of four bytes costs almost as much as that of the batch.
 //!
 //! Only appends that are meant for the journal leave a tail, and every sync of the segment writes it.
-//! After a crash, the journal therefore has each acknowledged frame that the indexes lack.
+//! Unless that write fails, the journal has each acknowledged frame that the indexes lack.
 
 use std::io;
 use std::sync::Arc;
