@@ -95,6 +95,10 @@ pub const QUALIFIED_NAMES_LEVEL: u32 = 6;
 /// levels would not replay it.
 pub const JOURNAL_LEVEL: u32 = 6;
 
+/// The level from which SQL statements are stored with the revision of their rules, and pauses with
+/// their cause. Releases that support only lower levels would compile such statements differently.
+pub const SQL_REVISION_LEVEL: u32 = 6;
+
 /// The range of feature levels that a broker supports; zeros if it has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {

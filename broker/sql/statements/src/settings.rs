@@ -2,13 +2,14 @@
 
 use leat_config::Overrides;
 use leat_metadata::{
-    ErrorKind, INTEGRITY_LEVEL, LEAT_FEATURE_NAME, SQL_SEMANTICS_V2_LEVEL, SQL_SEMANTICS_V3_LEVEL, VIEW_SETTING,
+    ErrorKind, INTEGRITY_LEVEL, LEAT_FEATURE_NAME, SQL_REVISION_LEVEL, SQL_SEMANTICS_V2_LEVEL, SQL_SEMANTICS_V3_LEVEL,
+    VIEW_SETTING,
 };
 use leat_node::server::Server;
 use leat_plan::StartPosition;
 use leat_planner::compile::{
-    self, Compiled, DIALECT_SETTING, Dialect, ENGINE_SETTING, GRAPH_ENGINE, JOIN_ORDER_SETTING, LATEST_RULES_VERSION,
-    MATERIALIZED_SETTING, RULES_SETTING, Session,
+    self, Compiled, DIALECT_SETTING, Dialect, ENGINE_SETTING, GRAPH_ENGINE, JOIN_ORDER_SETTING, LATEST_REVISION,
+    LATEST_RULES_VERSION, MATERIALIZED_SETTING, REVISION_SETTING, RULES_SETTING, Session,
 };
 use leat_planner::sql::{Statement, StatementKind};
 use leat_sql_catalog::{GRAPH_RULES_VERSION, INFERRED_SETTING, rules_version};
@@ -19,6 +20,9 @@ use super::Failure;
 
 /// Tests define this variable to create the pipelines of earlier releases.
 const RELEASED_PLANS_VARIABLE: &str = "${released_plans}";
+
+/// The settings that make a statement compile as in the release that stored it.
+const RELEASE_SETTINGS: [&str; 2] = [ENGINE_SETTING, REVISION_SETTING];
 
 /// The feature level from which every broker supports a rules version.
 fn level_of(rules: u32) -> u32 {
@@ -222,7 +226,8 @@ pub(super) fn effective_settings(
     let mut settings: Overrides = session.clone();
     // Only the broker marks statements.
     let is_marker = |name: &str| {
-        [MATERIALIZED_SETTING, ORPHANED_SETTING, VIEW_SETTING, INFERRED_SETTING, ENGINE_SETTING].contains(&name)
+        [MATERIALIZED_SETTING, ORPHANED_SETTING, VIEW_SETTING, INFERRED_SETTING].contains(&name)
+            || RELEASE_SETTINGS.contains(&name)
             || [JOIN_ORDER_SETTING, compile::TYPE_ORIGIN_SETTING, compile::RELEASED_TYPES_SETTING].contains(&name)
             || name.starts_with(compile::SCHEMA_SETTING_PREFIX)
             || name.starts_with(compile::ALIAS_PREFIX)
@@ -256,17 +261,15 @@ pub(super) fn effective_settings(
             settings.insert(RULES_SETTING.to_owned(), rules.to_string());
         }
     }
-    let engine = match predecessor(server, catalog, &statement.kind) {
+    let release = match predecessor(server, catalog, &statement.kind) {
         // Its readers would refuse another plan.
-        Some(old) if repeats_view(statement, &old) && !settings.contains_key(DIALECT_SETTING) => {
-            old.settings.get(ENGINE_SETTING).cloned()
-        }
+        Some(old) if repeats_view(statement, &old) && !settings.contains_key(DIALECT_SETTING) => release_of(old),
         _ if matches!(statement.kind, StatementKind::Define(_)) && rules_version(&settings) < GRAPH_RULES_VERSION => {
-            None
+            Overrides::new()
         }
-        _ => engine(server, catalog, &statement.without_explain().kind, session),
+        _ => release(server, catalog, &statement.without_explain().kind, session),
     };
-    settings.extend(engine.map(|engine| (ENGINE_SETTING.to_owned(), engine)));
+    settings.extend(release);
     let continued = predecessor(server, catalog, &statement.kind).filter(|old| old.topics.is_some());
     let is_inherited =
         |name: &str| [JOIN_ORDER_SETTING, compile::RESOLVES_SETTING, compile::RELEASED_TYPES_SETTING].contains(&name);
@@ -274,39 +277,48 @@ pub(super) fn effective_settings(
     settings
 }
 
-/// Chooses the engine of a pipeline that starts without state.
+/// Chooses the engine and the revision of a pipeline that starts without state.
 pub(super) fn mark_new_pipeline(server: &Server, settings: &mut Overrides) {
-    if server.image().level() >= INTEGRITY_LEVEL {
-        settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
-    }
+    settings.extend(current_release(server));
 }
 
-/// A query stores nothing, so it needs no feature level. A pipeline is planned like the state that
-/// it continues with.
-fn engine(server: &Server, catalog: &Catalog, kind: &StatementKind, session: &Overrides) -> Option<String> {
+/// The latest [`RELEASE_SETTINGS`] that every broker supports.
+fn current_release(server: &Server) -> Overrides {
+    let settings = [
+        (INTEGRITY_LEVEL, ENGINE_SETTING, GRAPH_ENGINE.to_owned()),
+        (SQL_REVISION_LEVEL, REVISION_SETTING, LATEST_REVISION.to_string()),
+    ];
+    let supported = settings.into_iter().filter(|(level, ..)| server.image().level() >= *level);
+    supported.map(|(_, name, value)| (name.to_owned(), value)).collect()
+}
+
+fn release_of(statement: leat_metadata::Statement) -> Overrides {
+    statement.settings.into_iter().filter(|(name, _)| RELEASE_SETTINGS.contains(&name.as_str())).collect()
+}
+
+/// The [`RELEASE_SETTINGS`] of a statement. A pipeline is planned like the state that it continues with.
+fn release(server: &Server, catalog: &Catalog, kind: &StatementKind, session: &Overrides) -> Overrides {
+    let continuing = |old| match old {
+        Some(old) => release_of(old),
+        None if session.contains_key(RELEASED_PLANS_VARIABLE) => Overrides::new(),
+        None => current_release(server),
+    };
     match kind {
+        // A query stores nothing, so its engine needs no feature level.
         StatementKind::Select(_) | StatementKind::AssertRow(_) | StatementKind::InsertValues { .. } => {
-            Some(GRAPH_ENGINE.to_owned())
+            current_release(server).into_iter().chain([(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned())]).collect()
         }
         // The columns of an undeclared topic are those that a pipeline would get.
         StatementKind::Describe { .. }
         | StatementKind::ShowCreate { .. }
         | StatementKind::Connector(_)
-        | StatementKind::Function(_) => (server.image().level() >= INTEGRITY_LEVEL).then(|| GRAPH_ENGINE.to_owned()),
+        | StatementKind::Function(_) => current_release(server),
         // A replacement keeps the types that its readers know.
-        StatementKind::Define(_) => match predecessor(server, catalog, kind) {
-            Some(old) => old.settings.get(ENGINE_SETTING).cloned(),
-            None if session.contains_key(RELEASED_PLANS_VARIABLE) => None,
-            None => (server.image().level() >= INTEGRITY_LEVEL).then(|| GRAPH_ENGINE.to_owned()),
-        },
+        StatementKind::Define(_) => continuing(predecessor(server, catalog, kind)),
         StatementKind::CreateAs(_) | StatementKind::InsertSelect { .. } => {
-            match predecessor(server, catalog, kind).filter(|old| old.topics.is_some()) {
-                Some(old) => old.settings.get(ENGINE_SETTING).cloned(),
-                None if session.contains_key(RELEASED_PLANS_VARIABLE) => None,
-                None => (server.image().level() >= INTEGRITY_LEVEL).then(|| GRAPH_ENGINE.to_owned()),
-            }
+            continuing(predecessor(server, catalog, kind).filter(|old| old.topics.is_some()))
         }
-        _ => None,
+        _ => Overrides::new(),
     }
 }
 

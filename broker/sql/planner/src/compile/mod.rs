@@ -15,6 +15,7 @@ mod compatible;
 mod connector;
 mod constraint;
 mod conventions;
+mod corrections;
 mod dependent_keys;
 mod engine;
 mod fields;
@@ -72,6 +73,7 @@ pub use catalog::{
 pub use compatible::{IncompatiblePlan, check_compatible, check_state_compatible};
 pub use connector::{ConnectorDefinition, ConnectorKind, TABLE_OPTIONS};
 pub use constraint::Constraint;
+pub use corrections::{Corrections, LATEST_REVISION, REVISION_SETTING};
 pub use insert::{InsertError, NewRecords};
 pub use leat_plan::JOINED_SUFFIX;
 pub use logical::{RELEASED_TYPES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};

@@ -2,6 +2,7 @@
 
 use super::aggregate::MAX_LIMIT_ARGUMENT;
 use super::catalog::Dialect;
+use super::corrections::{Corrections, LATEST_REVISION, REVISION_SETTING};
 use super::ksql_defaults::{FORMATS, KEY_FORMAT_SETTING, TOPIC_PREFIX_SETTING, VALUE_FORMAT_SETTING, WRAP_SETTING};
 use super::rule_table::{BareDecimal, RuleTable};
 use crate::sql::{self, Error, StatementKind, TypeName};
@@ -70,6 +71,8 @@ pub struct DialectRules {
     pub version: u32,
     /// Corrections and forms from feature level 5 apply: see [`ENGINE_SETTING`].
     pub has_graph_engine: bool,
+    /// The later corrections that apply.
+    pub corrections: Corrections,
     /// Unquoted struct field names are converted to upper case. In version 1 this applied only to
     /// columns.
     pub uppercase_fields: bool,
@@ -238,6 +241,7 @@ impl Session {
                 MATERIALIZED_SETTING,
                 JOIN_ORDER_SETTING,
                 ENGINE_SETTING,
+                REVISION_SETTING,
                 super::TYPE_ORIGIN_SETTING,
                 super::RELEASED_TYPES_SETTING,
             ]
@@ -259,6 +263,7 @@ impl Session {
         Session::from_settings([
             (RULES_SETTING.to_owned(), LATEST_RULES_VERSION.to_string()),
             (ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned()),
+            (REVISION_SETTING.to_owned(), LATEST_REVISION.to_string()),
         ])
     }
 
@@ -304,13 +309,14 @@ impl Session {
 
     /// The rules by which the records of a source with this dialect are read and written.
     pub fn declared_rules(&self, dialect: Dialect) -> DialectRules {
-        let version = self.get(RULES_SETTING).and_then(|version| version.parse().ok()).unwrap_or(1);
+        let version = self.version();
         let uppercase_fields = version > 1 && self.get("identifier.case") == Some("upper");
         let limit = |name| self.get(name).and_then(|count| count.parse().ok()).unwrap_or(MAX_LIMIT_ARGUMENT as usize);
         DialectRules {
             dialect,
             version,
             has_graph_engine: self.has_graph_engine(),
+            corrections: self.corrections(),
             uppercase_fields,
             collect_list_limit: limit(COLLECT_LIST_LIMIT_SETTING),
             collect_set_limit: limit(COLLECT_SET_LIMIT_SETTING),
@@ -326,9 +332,19 @@ impl Session {
         }
     }
 
+    fn version(&self) -> u32 {
+        self.get(RULES_SETTING).and_then(|version| version.parse().ok()).unwrap_or(1)
+    }
+
+    /// The corrections that apply. The rules and plans of earlier releases have none.
+    pub fn corrections(&self) -> Corrections {
+        let revision = self.get(REVISION_SETTING).filter(|_| self.has_graphs() && self.has_graph_engine());
+        Corrections::of(revision.and_then(|it| it.parse().ok()).unwrap_or(0))
+    }
+
     /// Whether queries are planned as graphs: from semantics version 3.
     pub(super) fn has_graphs(&self) -> bool {
-        self.rules(Dialect::Flink).version >= 3
+        self.version() >= 3
     }
 
     /// Whether a linear plan is replaced by its graph.

@@ -4,8 +4,8 @@ use super::{Settings, UserFunction, UserFunctions, expansion, inline};
 use crate::compile::scope::Scope;
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::compile::{
-    Catalog, DIALECT_SETTING, Dialect, DialectRules, ENGINE_SETTING, RULES_SETTING, Session, TYPE_PREFIX, ZONE_SETTING,
-    notices, query,
+    Catalog, DIALECT_SETTING, Dialect, DialectRules, ENGINE_SETTING, REVISION_SETTING, RULES_SETTING, Session,
+    TYPE_PREFIX, ZONE_SETTING, notices, query,
 };
 use crate::sql::{self, Error, ErrorKind, FunctionStatement, FunctionSyntax, Identifier, StatementKind, walk};
 use leat_values::SqlState;
@@ -101,7 +101,7 @@ fn find(name: &Identifier, functions: &UserFunctions) -> Result<Arc<UserFunction
 }
 
 fn define(syntax: &FunctionSyntax, catalog: &Catalog, session: &Session) -> UserFunction {
-    let names = [RULES_SETTING, ENGINE_SETTING, DIALECT_SETTING, ZONE_SETTING, "identifier.case"];
+    let names = [RULES_SETTING, REVISION_SETTING, ENGINE_SETTING, DIALECT_SETTING, ZONE_SETTING, "identifier.case"];
     let mut settings: Settings =
         names.into_iter().filter_map(|name| Some((name.to_owned(), session.get(name)?.to_owned()))).collect();
     let text = syntax.text.to_lowercase();
