@@ -28,9 +28,7 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
         PeerRequest::ShareState(request) => coordinators::handle_share_state(coordinators, request).await,
         PeerRequest::Records(records_request) => pipelines::handle_records_request(server, *records_request).await,
         PeerRequest::Query(request) => pipelines::query::handle_request(pipelines, request.clone()).await,
-        PeerRequest::ReadIndex(group) => {
-            server.local_read_index((*group).into()).await.map(|read_index| read_index.cast_unsigned().into())
-        }
+        PeerRequest::ReadIndex(group) => server.handle_read_index((*group).into()).await,
         PeerRequest::VerifyReplica(request) => Ok((server.verify_local_replica(*request) as u64).into()),
         PeerRequest::CompareEntries(request) => {
             leat_maintenance::scrub::handle_comparison(server, request.clone()).await.map(PeerResponse::from)

@@ -99,6 +99,9 @@ pub const JOURNAL_LEVEL: u32 = 6;
 /// their cause. Releases that support only lower levels would compile such statements differently.
 pub const SQL_REVISION_LEVEL: u32 = 6;
 
+/// The level from which the metadata leader sends its commit index with its read index.
+pub const METADATA_READ_INDEX_LEVEL: u32 = 6;
+
 /// The range of feature levels that a broker supports; zeros if it has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {

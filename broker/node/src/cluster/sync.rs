@@ -5,13 +5,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use leat_metadata::{ApiError, SCHEMA_REGISTRY_LEVEL};
+use leat_metadata::{ApiError, METADATA_READ_INDEX_LEVEL, SCHEMA_REGISTRY_LEVEL};
 use leat_protocol::ErrorCode;
 use leat_storage::GroupId;
 
 use super::commit::LEADER_RETRY_BACKOFF;
 use crate::partition::NO_LEADER;
-use crate::peers::{CommitIndex, PeerRequest};
+use crate::peers::{CommitIndex, PeerRequest, PeerResponse};
 use crate::server::Server;
 
 impl Server {
@@ -23,6 +23,16 @@ impl Server {
             return Ok(());
         }
         Err(ApiError::new(ErrorCode::NOT_CONTROLLER, "the metadata has no leader that a majority confirms"))
+    }
+
+    /// Serves a peer's `ReadIndex`. For the metadata, the body is the commit index, in big-endian order.
+    pub async fn handle_read_index(&self, group: GroupId) -> Result<PeerResponse, ApiError> {
+        let mut response = PeerResponse::from(self.local_read_index(group).await?.cast_unsigned());
+        if group == GroupId::METADATA && self.image().level() >= METADATA_READ_INDEX_LEVEL {
+            let commit_index = self.handle_leader_request(&PeerRequest::CommitIndex(CommitIndex {})).await?;
+            response.body = commit_index.to_be_bytes().to_vec().into();
+        }
+        Ok(response)
     }
 
     /// Returns false if the broker stops.
@@ -61,7 +71,11 @@ impl Server {
         }
         // Brokers of earlier releases may not be able to confirm a leader.
         if self.image().level() >= SCHEMA_REGISTRY_LEVEL {
-            self.peers.request_while_alive(leader, PeerRequest::ReadIndex(GroupId::METADATA.into())).await.ok()?;
+            let confirmation =
+                self.peers.request_while_alive(leader, PeerRequest::ReadIndex(GroupId::METADATA.into())).await.ok()?;
+            if let Some(commit_index) = confirmation.body.first_chunk() {
+                return Some(u64::from_be_bytes(*commit_index));
+            }
         }
         Some(self.peers.request_while_alive(leader, request).await.ok()?.index)
     }
