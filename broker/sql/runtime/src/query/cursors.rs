@@ -17,6 +17,7 @@ use leat_storage::GroupId;
 use prost::Message as _;
 
 use super::fetch::{Fetch, FetchResponse};
+use super::prefetch::{self, Prefetcher};
 use super::replica::{self, OUTAGE_TIMEOUT, RETRY_BACKOFF, START_TIMEOUT, cannot_read};
 use super::seek::Seek;
 use super::watch::{Tail, Watch, WatchedPartition};
@@ -121,6 +122,8 @@ pub struct Cursors<'a> {
     last_cursors: Vec<usize>,
     watches: FuturesUnordered<LocalBoxFuture<'a, WatchOutcome>>,
     watched_nodes: BTreeSet<i32>,
+    prefetcher: Prefetcher,
+    has_read: bool,
     last_entry_at: Instant,
     notices: Vec<String>,
 }
@@ -134,6 +137,8 @@ impl<'a> Cursors<'a> {
             last_cursors: Vec::new(),
             watches: FuturesUnordered::new(),
             watched_nodes: BTreeSet::new(),
+            prefetcher: Prefetcher::default(),
+            has_read: false,
             last_entry_at: Instant::now(),
             notices: Vec::new(),
         }
@@ -213,14 +218,39 @@ impl<'a> Cursors<'a> {
         self.cursors[index].next.bytes_max = bytes;
     }
 
+    /// If a cursor has to wait for another broker, reads the next partitions of its scan with it.
+    async fn prefetch(&mut self, index: usize) {
+        let (pipelines, first) = (self.pipelines, &self.cursors[index]);
+        let is_eligible = |cursor: &Cursor| {
+            let is_readable = !cursor.has_reached_end() && cursor.outage.is_none() && cursor.caught_up_at.is_none();
+            cursor.next.is_bounded && is_readable && pipelines.server.partition_of(cursor.group).is_none()
+        };
+        self.prefetcher.release_if_memory_is_short(&self.account);
+        // The first read may be all that the query needs.
+        if !std::mem::replace(&mut self.has_read, true) || self.prefetcher.contains(index) || !is_eligible(first) {
+            return;
+        }
+        let reads = (self.cursors.iter().enumerate().skip(index).take(prefetch::PARTITIONS_MAX))
+            .take_while(|(other, cursor)| *other == index || cursor.group.partition > 0)
+            .filter(|(_, cursor)| is_eligible(cursor))
+            .map(|(other, cursor)| (other, cursor.group, cursor.next));
+        Box::pin(self.prefetcher.fetch(pipelines, &self.account, reads, first.next.bytes_max > 0)).await;
+    }
+
     /// The next entries of a cursor, with their memory; `None` if there are none now.
     pub async fn read(&mut self, index: usize) -> Result<Option<(Vec<ScanInput>, Reservation)>, Error> {
+        self.prefetch(index).await;
         let (cursor, now) = (&mut self.cursors[index], Instant::now());
         if cursor.next.is_done() || cursor.caught_up_at.is_some() || cursor.outage.is_some_and(|it| it.retry_at > now) {
             return Ok(None);
         }
-        let mut reservation = replica::reserve(&self.account, cursor.watched.is_some()).await?;
-        let result = replica::read(self.pipelines, &self.account, cursor.group, &cursor.next).await;
+        let (result, mut reservation) = match self.prefetcher.take(index) {
+            Some((response, reservation)) => (Ok(response), reservation),
+            None => {
+                let reservation = replica::reserve(&self.account, cursor.watched.is_some()).await?;
+                (replica::read(self.pipelines, &self.account, cursor.group, &cursor.next).await, reservation)
+            }
+        };
         let (FetchResponse { entries, next, tail, deleted_offsets, is_verified }, node) = match result {
             Ok(response) => response,
             Err(error) => {

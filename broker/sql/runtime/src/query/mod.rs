@@ -13,6 +13,7 @@ mod fetch;
 mod key_index;
 mod lookup;
 mod page;
+mod prefetch;
 mod registry;
 mod replica;
 mod seek;
@@ -39,7 +40,7 @@ use crate::account::Account;
 use crate::connectors::status::TableReports;
 use crate::{Error, Pipelines};
 
-/// A read returns about this much, or one larger batch. A query holds one read at a time.
+/// A read returns about this much, or one larger batch.
 const READ_BYTES_MAX: u32 = 256 << 10;
 
 /// What the queries of this broker share.
