@@ -401,6 +401,8 @@ impl Broker {
         monitor::announce_shutdown(&self.server);
         self.server.peers.announce_shutdown();
         handover::run(&self.server, &self.handover_count);
+        // While the gateway still works, so that no transaction stays open.
+        self.services.pipelines.writer.stop();
         let handed_over_at = std::time::Instant::now();
         self.server.stopping.send_replace(true);
         while Arc::strong_count(&self.connection_refcount) > 1 && handed_over_at.elapsed() < timeout {

@@ -1,6 +1,6 @@
-//! Kafka connections that the broker opens for a connector or a client of its HTTP API. They need no
-//! listener and no credentials, and are otherwise served like any other: the same handlers apply
-//! ACLs, quotas and validation, and write the audit log.
+//! Kafka connections that the broker opens for a connector, a SQL statement or a client of its HTTP
+//! API. They need no listener and no credentials, and are otherwise served like any other: the same
+//! handlers apply ACLs, quotas and validation, and write the audit log.
 
 use std::io;
 use std::net::TcpStream;
@@ -22,6 +22,9 @@ pub const HOST: &str = "node";
 
 /// The bootstrap address of a client with a [`Connect`], which reads it as the local broker.
 pub const BOOTSTRAP: &str = "local:1";
+
+/// The client id of the producers of SQL statements, and the prefix of their transactional ids.
+pub const SQL_CLIENT_ID: &str = "__leat-sql";
 
 /// Opens the connection of a Kafka client to an address.
 pub type Connect = Arc<dyn Fn(&str) -> BoxFuture<'static, io::Result<tokio::net::TcpStream>> + Send + Sync>;

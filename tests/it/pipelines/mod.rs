@@ -17,6 +17,7 @@ mod functions;
 mod graphs;
 mod holds;
 mod inference;
+mod inserts;
 #[cfg(debug_assertions)]
 mod isolation;
 mod joins;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
+use leat_config::topic::TopicConfig;
 use leat_coordinator::groups::{self, OFFSETS_TOPIC};
 use leat_coordinator::transactions::{LogPosition, MarkerRequest, Producer, Request};
 use leat_metadata::{ApiError, BUMPED_MARKERS_LEVEL};
@@ -18,6 +19,7 @@ use tokio::task::JoinSet;
 
 use super::{Coordinators, resolve};
 use crate::clock::now_ms;
+use crate::gateway::SQL_CLIENT_ID;
 use crate::partition::{EndCondition, NO_LEADER, Partition};
 use crate::peers::{EndTransaction, PeerRequest, PeerResponse};
 use crate::server::Server;
@@ -51,8 +53,14 @@ pub(super) async fn run(
                 in_flight.spawn_local(async move {
                     let MarkerRequest { id, marker_request_id, producer, marker, check, partitions } = request;
                     let write = MarkerWrite { producer, marker, check };
-                    let writes = partitions.iter().map(|partition| write_with_retry(&coordinators, partition, write));
-                    let positions = join_all(writes).await.into_iter().flatten().collect();
+                    // A lookup join should find the table rows that were inserted with a stream's rows.
+                    let (tables, others): (Vec<_>, Vec<_>) = partitions.iter().partition(|(topic, _)| {
+                        id.starts_with(SQL_CLIENT_ID) && is_compacted(&coordinators.server, topic)
+                    });
+                    let write_to = |partition| write_with_retry(&coordinators, partition, write);
+                    let mut positions = join_all(tables.into_iter().map(write_to)).await;
+                    positions.extend(join_all(others.into_iter().map(write_to)).await);
+                    let positions = positions.into_iter().flatten().collect();
                     if let Some(coordinator) = coordinator.upgrade() {
                         // The coordinator may have stopped.
                         let _ = coordinator.send(Request::MarkersWritten { id, marker_request_id, positions });
@@ -62,6 +70,13 @@ pub(super) async fn run(
             Some(_) = in_flight.join_next() => {}
         }
     }
+}
+
+fn is_compacted(server: &Server, topic: &str) -> bool {
+    server
+        .image()
+        .topic(topic)
+        .is_some_and(|it| TopicConfig::resolve(&it.configs, &server.config()).cleanup_policy.compact)
 }
 
 /// Writes a marker to one partition, retrying until it succeeds or the partition is deleted.

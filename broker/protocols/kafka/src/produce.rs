@@ -25,7 +25,7 @@ use leat_protocol::header::RequestHeader;
 use leat_protocol::messages::produce::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
 };
-use leat_protocol::records::BatchHeader;
+use leat_protocol::records::{self, BatchHeader};
 use leat_protocol::wire::Reader;
 use leat_protocol::{ApiKey, ErrorCode, Message as _, Records, Str, Uuid};
 use leat_replica::{Acks, ProposalOutcome};
@@ -40,6 +40,7 @@ use super::validation_queue::Progress;
 use super::{encode, legacy};
 use leat_node::clock::now_ms;
 use leat_node::coordinators::{self, Coordinators, SupportedOperation, TransactionToVerify};
+use leat_node::gateway::SQL_CLIENT_ID;
 use leat_node::partition::{Partition, State};
 use leat_node::shard::{ReplicaCommand, ShardHandle, Ticket};
 use leat_node::view::Node;
@@ -90,6 +91,7 @@ struct RequestOptions {
     version: i16,
     acks: i16,
     transactional_id: Option<Str>,
+    has_sql_client_id: bool,
 }
 
 struct DecodedTopic {
@@ -103,6 +105,7 @@ struct DecodedTopic {
 /// still shares it, as the header's client id does.
 fn decode(header: RequestHeader, frame: Bytes, body: Bytes) -> Result<DecodedRequest, CloseReason> {
     let version = header.api_version;
+    let has_sql_client_id = header.client_id.as_deref() == Some(SQL_CLIENT_ID);
     drop(header);
     let mut reader = Reader::new(body);
     let request = match version {
@@ -129,7 +132,7 @@ fn decode(header: RequestHeader, frame: Bytes, body: Bytes) -> Result<DecodedReq
         })
         .collect();
     let transactional_id = request.transactional_id.as_ref().map(|id| Str::from(id.to_string()));
-    let options = RequestOptions { version, acks: request.acks, transactional_id };
+    let options = RequestOptions { version, acks: request.acks, transactional_id, has_sql_client_id };
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     drop(request);
     let mut rest = frame.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
@@ -251,6 +254,11 @@ fn validate_and_propose_batch(
         follows_unacknowledged: sequenced.is_some_and(|batch| batch.follows_unacknowledged),
         permit: permit.clone(),
     };
+    // A SQL statement has validated its rows. They are stored as they are, like a pipeline's results.
+    if options.has_sql_client_id && context.caller().is_internal() {
+        let proposed = proposal.propose(ValidatedBatch { header: records::check(&batch)?, batch, log_append_time: -1 });
+        return Ok(InFlightBatch { partition, validation: Validation::Done(proposed) });
+    }
     let config = partition.config();
     let is_message_set = options.version < BATCH_VERSION && message_set::is_message_set(&batch);
     let may_validate_inline = !is_message_set && !config.validates_schemas() && context.validation_queue.is_empty();

@@ -32,6 +32,7 @@ use super::status::StatusBoard;
 use super::task::Task;
 use super::usage::Usage;
 use super::watermark_routes::WatermarkRoutes;
+use super::writer::Writer;
 use leat_node::server::Server;
 
 /// This node's pipeline state that is shared with other threads.
@@ -52,6 +53,7 @@ pub struct Pipelines {
     pub migrations: tokio::sync::RwLock<()>,
     pub connectors: crate::connectors::Connectors,
     pub metadata_sync: MetadataSync,
+    pub writer: Writer,
     pub inferred_columns: crate::inferred_columns::InferredColumns,
     pub sample_cache: Arc<crate::sample_cache::SampleCache>,
     /// By the numbers of their pipelines.
@@ -76,6 +78,7 @@ impl Pipelines {
             catalog: Mutex::default(),
             migrations: tokio::sync::RwLock::default(),
             metadata_sync: MetadataSync::default(),
+            writer: Writer::new(server.clone()),
             connectors: Default::default(),
             inferred_columns: Default::default(),
             sample_cache: Arc::default(),

@@ -47,6 +47,7 @@ mod task;
 mod tick_intervals;
 mod usage;
 mod watermark_routes;
+pub mod writer;
 
 pub use leat_pipeline::operator::{inputs, recovery_point_pipeline};
 pub use leat_sql_catalog::{Catalog, CatalogEntry, ORPHANED_SETTING, TYPE_PREFIX, redact_statements, types_of};

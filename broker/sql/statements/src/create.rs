@@ -1,7 +1,5 @@
 //! `CREATE [OR REPLACE] ... AS SELECT` and `INSERT INTO ... SELECT`.
 
-use std::sync::Arc;
-
 use leat_admin::Caller;
 use leat_config::topic::TopicConfig;
 use leat_metadata::record::StatementStored;
@@ -85,8 +83,9 @@ impl NewPipeline {
     }
 
     /// Creates the topics and stores the statement. Returns a notice if a table's topic has rows.
-    pub(super) async fn start(&self, server: &Arc<Server>, caller: &Caller) -> Result<Option<String>, Failure> {
-        let notice = placement::prepare_topic(server, &self.create_as).await?;
+    pub(super) async fn start(&self, pipelines: &Pipelines, caller: &Caller) -> Result<Option<String>, Failure> {
+        let server = &pipelines.server;
+        let notice = placement::prepare_topic(pipelines, &self.create_as).await?;
         let CreateAs { plan, definition, upstream_join, .. } = &self.create_as;
         let inherited_retention_ms = || inherited_retention_ms(server, self.create_as.source_topic());
         let retention_ms = definition.retention_ms.or_else(inherited_retention_ms);
@@ -168,7 +167,8 @@ impl NewPipeline {
             ));
         }
         let cleared = || format!("Topic {topic} already has rows of the replaced pipeline. They are deleted.");
-        notices.extend(self.start(server, out.caller()).await?.map(|kept| if is_cleared { cleared() } else { kept }));
+        notices
+            .extend(self.start(pipelines, out.caller()).await?.map(|kept| if is_cleared { cleared() } else { kept }));
         if !starts_empty {
             self.rescale(pipelines, stored, has_same_output, &mut notices, out).await;
         }

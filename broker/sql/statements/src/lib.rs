@@ -504,7 +504,7 @@ async fn execute(
             let records = records
                 .encode(&pipelines.schemas)
                 .map_err(|error| Failure::new(ErrorKind::Invalid, error.to_string()))?;
-            boxed(values::insert(server, &topic, records, out)).await
+            boxed(values::insert(pipelines, &topic, records, out)).await
         }
         Action::Push { .. } | Action::Query(_) | Action::Pull(_) | Action::AssertRow(_) | Action::Print(_) => {
             boxed(running_queries::run(pipelines, authorizer, stored, action, until_end, out)).await

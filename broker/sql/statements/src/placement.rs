@@ -4,16 +4,14 @@
 //! pipeline of version 3 would never overwrite the rows that they left in other partitions.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use leat_formats::schema::Schemas;
 use leat_formats::{BATCH_BYTES_MAX, Decoder, RecordInput, encode, encode_unwrapped};
-use leat_node::server::Server;
 use leat_plan::{Column, ColumnOrigin, Format, Placement, RecordSchemas, Source, StartPosition};
 use leat_planner::compile::{Definition, NewRecord};
 use leat_protocol::{partitioner, records};
-use leat_sql_runtime::{records_from, tables};
+use leat_sql_runtime::{Pipelines, records_from, tables};
 use leat_storage::GroupId;
 
 use super::create::CreateAs;
@@ -57,8 +55,8 @@ pub(super) fn home_partition(
 }
 
 /// Prepares an existing topic for a table's new pipeline. Returns a notice if it holds rows.
-pub(super) async fn prepare_topic(server: &Arc<Server>, new: &CreateAs) -> Result<Option<String>, Failure> {
-    let (image, output) = (server.image(), new.plan.output());
+pub(super) async fn prepare_topic(pipelines: &Pipelines, new: &CreateAs) -> Result<Option<String>, Failure> {
+    let (server, image, output) = (&pipelines.server, pipelines.server.image(), new.plan.output());
     let first_source = new.upstream_join.as_ref().unwrap_or(&new.plan).source();
     let is_new_table = output.is_table && !matches!(first_source.start, StartPosition::Savepoint(_));
     let Some(topic) = image.topic(&output.topic).filter(|_| is_new_table) else { return Ok(None) };
@@ -102,11 +100,11 @@ pub(super) async fn prepare_topic(server: &Arc<Server>, new: &CreateAs) -> Resul
             }
             offset = next_offset;
             if pending_bytes > PENDING_BYTES_MAX {
-                has_deleted |= delete(server, group, std::mem::take(&mut misplaced)).await?;
+                has_deleted |= delete(pipelines, group, std::mem::take(&mut misplaced)).await?;
                 pending_bytes = 0;
             }
         }
-        has_deleted |= delete(server, group, misplaced).await?;
+        has_deleted |= delete(pipelines, group, misplaced).await?;
     }
     let deleted = " Those that were not in the partition of their key are deleted.";
     Ok(has_rows.then(|| {
@@ -119,10 +117,10 @@ pub(super) async fn prepare_topic(server: &Arc<Server>, new: &CreateAs) -> Resul
 }
 
 /// Writes tombstones with the timestamps of their rows. Returns whether there were any.
-async fn delete(server: &Arc<Server>, group: GroupId, rows: BTreeMap<Bytes, i64>) -> Result<bool, Failure> {
+async fn delete(pipelines: &Pipelines, group: GroupId, rows: BTreeMap<Bytes, i64>) -> Result<bool, Failure> {
     let tombstone = |(key, at): (Bytes, i64)| NewRecord { key: Some(key.to_vec()), value: None, timestamp: Some(at) };
     let tombstones: Vec<NewRecord> = rows.into_iter().map(tombstone).collect();
-    restart::write_tombstones(server, group, &tombstones).await?;
+    restart::write_tombstones(pipelines, group, &tombstones).await?;
     Ok(!tombstones.is_empty())
 }
 

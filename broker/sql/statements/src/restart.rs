@@ -1,7 +1,5 @@
 //! `CREATE OR REPLACE ... START FROM`: the rows that the replaced pipeline has left in its table.
 
-use std::sync::Arc;
-
 use leat_config::topic::TopicConfig;
 use leat_metadata::{ErrorKind, INTEGRITY_LEVEL};
 use leat_node::server::Server;
@@ -101,14 +99,14 @@ pub(super) async fn clear_table(pipelines: &Pipelines, topic: &str) -> Result<()
         let tombstones: Vec<NewRecord> = (records.into_iter().filter(|row| row.value.is_some() || row.timestamp > 0))
             .map(|row| NewRecord { key: Some(row.key), value: None, timestamp: Some(0) })
             .collect();
-        write_tombstones(&pipelines.server, GroupId { topic_id: topic.id, partition }, &tombstones).await?;
+        write_tombstones(pipelines, GroupId { topic_id: topic.id, partition }, &tombstones).await?;
     }
     Ok(())
 }
 
-pub(super) async fn write_tombstones(server: &Arc<Server>, group: GroupId, all: &[NewRecord]) -> Result<(), Failure> {
+pub(super) async fn write_tombstones(pipelines: &Pipelines, group: GroupId, all: &[NewRecord]) -> Result<(), Failure> {
     for records in all.chunks(TOMBSTONES_PER_BATCH) {
-        values::write(server, group, records).await?;
+        values::write(pipelines, group, records).await?;
     }
     Ok(())
 }

@@ -119,6 +119,17 @@ impl Producer {
         spans::around(spans::commit_transaction(&self.sender.config.common.client_id), self.commit()).await
     }
 
+    /// Commits, and returns whether all markers were written within `max.block.ms`. For the broker's
+    /// SQL statements; not a stable interface.
+    #[doc(hidden)]
+    pub async fn commit_and_await_markers(&self) -> Result<bool, Error> {
+        let transactions = self.transactions()?;
+        let producer = transactions.producer()?;
+        self.commit_transaction().await?;
+        // A coordinator accepts a repeated commit only once the transaction is complete.
+        Ok(transactions.end_txn(&self.sender, producer, true).await.is_ok())
+    }
+
     async fn commit(&self) -> Result<(), Error> {
         let transactions = self.transactions()?;
         let (number, phase) = transactions.current();

@@ -168,7 +168,20 @@ impl TransactionManager {
     /// Sends EndTxn to commit or abort the transaction. In protocol v2, the producer continues
     /// under a new epoch.
     pub(super) async fn end(&self, sender: &Sender, committed: bool) -> Result<(), Error> {
-        let ProducerIdAndEpoch { id, epoch } = self.producer()?;
+        let next_producer = self.end_txn(sender, self.producer()?, committed).await?;
+        if next_producer.id >= 0 {
+            self.set_producer_id(next_producer, sender);
+        }
+        Ok(())
+    }
+
+    /// Returns the producer's next id and epoch, which are -1 in protocol v1.
+    pub(super) async fn end_txn(
+        &self,
+        sender: &Sender,
+        ProducerIdAndEpoch { id, epoch }: ProducerIdAndEpoch,
+        committed: bool,
+    ) -> Result<ProducerIdAndEpoch, Error> {
         let request =
             EndTxnRequest { transactional_id: self.id().clone(), producer_id: id, producer_epoch: epoch, committed };
         let (request, timeout) = (&request, sender.config.common.request_timeout);
@@ -179,11 +192,7 @@ impl TransactionManager {
             Error::check(response.error_code, None, || format!("end of the transaction of {}", self.id()))?;
             Ok(ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch })
         };
-        let next_producer = self.call("EndTxn", sender, attempt).await?;
-        if next_producer.id >= 0 {
-            self.set_producer_id(next_producer, sender);
-        }
-        Ok(())
+        self.call("EndTxn", sender, attempt).await
     }
 
     /// Fails unless the transaction is open, because nothing may be added to it otherwise.

@@ -72,8 +72,9 @@ impl Read for Seek {
         };
         let unstable_offset = partition.first_unstable_offset();
         if fetch.is_bounded && unstable_offset < fetch.until_offset {
+            // A transaction that began after the query hides nothing that the query has to return.
             (fetch.until_offset, fetch.ends_at_open_transaction) =
-                (unstable_offset, unstable_offset < fetch.end_offset);
+                (unstable_offset, unstable_offset < self.fetch.end_offset);
         }
         Ok(fetch)
     }

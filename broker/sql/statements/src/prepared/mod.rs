@@ -143,7 +143,7 @@ impl Connection {
             let pipelines = &connection.0.pipelines;
             pipelines.metadata_sync.catch_up(&pipelines.server).await;
             writes.iter().try_for_each(|it| connection.authorizer().check_write(&it.topic))?;
-            values::commit(&pipelines.server, writes).await
+            values::commit(pipelines, writes).await
         });
         task.await.map_err(|error| Failure::new(ErrorKind::Internal, error.to_string()))?
     }
