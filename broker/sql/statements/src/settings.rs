@@ -277,9 +277,9 @@ pub(super) fn effective_settings(
     settings
 }
 
-/// Chooses the engine and the revision of a pipeline that starts without state.
+/// Chooses the engine of a pipeline that starts without state. Its stored text keeps its revision.
 pub(super) fn mark_new_pipeline(server: &Server, settings: &mut Overrides) {
-    settings.extend(current_release(server));
+    settings.extend(current_release(server).remove_entry(ENGINE_SETTING));
 }
 
 /// The latest [`RELEASE_SETTINGS`] that every broker supports.
