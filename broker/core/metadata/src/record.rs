@@ -39,7 +39,7 @@ pub use self::schema::{
     SchemaDefinition, SchemaReference, SchemaRegistered, SchemaVersionsDeleted, SubjectSettings, SubjectSettingsChanged,
 };
 pub use self::security::{AccessControl, AccessControlChanged, SessionRevoked};
-pub use self::statement::{PipelinePaused, PipelineTopics, StatementDropped, StatementStored};
+pub use self::statement::{PauseCause, PipelinePaused, PipelineTopics, ReasonCode, StatementDropped, StatementStored};
 pub use self::store::{ChunksScrubbed, HistoryRestored, StoreClaimed};
 pub use self::topic::{
     PartitionReassigned, PartitionRecovered, PartitionsAdded, PartitionsPinned, Placement, ReassignmentCompleted,

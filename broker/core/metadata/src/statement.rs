@@ -5,7 +5,7 @@ use leat_config::Overrides;
 use leat_protocol::Uuid;
 
 use super::acl::Caller;
-use super::record::{PipelineTopics, StatementStored};
+use super::record::{PauseCause, PipelineTopics, StatementStored};
 
 /// A stored SQL statement that defines a stream, a table or a pipeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +29,8 @@ pub struct Statement {
     pub paused: bool,
     /// Why a broker has paused it; `None` if a user has.
     pub pause_reason: Option<String>,
+    /// The code of that reason; `None` for a pause from below feature level 6.
+    pub pause_cause: Option<PauseCause>,
     /// Whether the sources no longer retain what the pipeline needs. It then stays paused.
     pub is_hold_revoked: bool,
     /// How often `RESUME` has restarted its tasks.
@@ -122,6 +124,7 @@ impl Statement {
             compile_order: number,
             paused: false,
             pause_reason: None,
+            pause_cause: None,
             is_hold_revoked: false,
             restarts: 0,
             topics,
@@ -157,6 +160,7 @@ impl Statement {
         Some(Statement {
             paused: self.paused,
             pause_reason: self.pause_reason.clone(),
+            pause_cause: self.pause_cause,
             is_hold_revoked: self.is_hold_revoked,
             restarts: self.restarts,
             compile_order: self.compile_order,

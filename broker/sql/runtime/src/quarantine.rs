@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leat_metadata::record::ReasonCode;
 use leat_metadata::{INTEGRITY_LEVEL, Image, Statement};
 use leat_node::server::Server;
 use leat_sql_catalog::Catalog;
@@ -117,7 +118,7 @@ impl Quarantine {
                 continue;
             };
             if self.pipelines.server.is_caught_up() {
-                crate::pause(&self.pipelines, pipeline, &reason).await;
+                crate::pause(&self.pipelines, pipeline, ReasonCode::Quarantine.into(), &reason).await;
                 self.reasons.send_modify(|reasons| drop(reasons.remove(&pipeline)));
                 self.save();
             } else {

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use leat_formats::Warning;
-use leat_metadata::{INTEGRITY_LEVEL, PipelineTopicIds, Statement};
+use leat_metadata::record::ReasonCode;
+use leat_metadata::{INTEGRITY_LEVEL, PipelineTopicIds, SQL_REVISION_LEVEL, Statement};
 use leat_operators::stage::{MergeCounts, SourceCounts};
 use leat_pipeline::operator::OperatorId;
 use leat_plan::Stage;
@@ -16,6 +17,7 @@ use prost::Message as _;
 
 use super::{Pipelines, StageStatus, inputs, log};
 use crate::Error;
+use crate::pause::released;
 use leat_node::peers::{PeerRequest, PeerResponse, PipelineUsage, ReportedNode, ReportedStage, Stages, StagesRequest};
 use leat_node::server::Server;
 
@@ -180,9 +182,9 @@ fn local_report(server: &Server, topics: &PipelineTopicIds, id: OperatorId, stat
 /// Handles a report request from another node.
 pub fn handle_request(pipelines: &Pipelines, request: StagesRequest) -> PeerResponse {
     let Reports { stages, usage, stalls, .. } = Reports::local(pipelines, request.pipeline);
-    let has_level = pipelines.server.image().level() >= INTEGRITY_LEVEL;
-    let mut response = Stages { stages: stages.iter().map(|it| to_wire(it, has_level)).collect(), usage, stalls };
-    if !has_level {
+    let level = pipelines.server.image().level();
+    let mut response = Stages { stages: stages.iter().map(|it| to_wire(it, level)).collect(), usage, stalls };
+    if level < INTEGRITY_LEVEL {
         for stage in &mut response.stages {
             stage.records_by_writer.clear();
             (stage.lacks_counts, stage.awaits_transaction) = (false, false);
@@ -192,7 +194,7 @@ pub fn handle_request(pipelines: &Pipelines, request: StagesRequest) -> PeerResp
     PeerResponse { index: 0, body: response.encode_to_vec().into() }
 }
 
-fn to_wire(report: &StageReport, has_unstored_counts: bool) -> ReportedStage {
+fn to_wire(report: &StageReport, level: u32) -> ReportedStage {
     let StageReport { id, status, lag, awaits_transaction } = report;
     let SourceCounts { rows, applied, late, filtered, rejected, assigned, window_late, failed } = status.counts;
     let merge_counts = status.merge_counts;
@@ -217,7 +219,8 @@ fn to_wire(report: &StageReport, has_unstored_counts: bool) -> ReportedStage {
         state_bytes: status.state_bytes,
         spilled_bytes: status.spilled_bytes,
         stop_reason: status.stop_reason.clone(),
-        nodes: status.node_counts.iter().map(|node| node_to_wire(*node, has_unstored_counts)).collect(),
+        stop_code: (level >= SQL_REVISION_LEVEL).then_some(status.stop_code.into()),
+        nodes: status.node_counts.iter().map(|node| node_to_wire(*node, level >= INTEGRITY_LEVEL)).collect(),
         output_watermark: status.output_watermark,
         generation: status.generation,
         // Below feature level 4 no stage has nodes or an output watermark, and nothing new is sent.
@@ -262,6 +265,10 @@ fn from_wire(reported: &ReportedStage) -> Option<StageReport> {
         state_bytes: reported.state_bytes,
         spilled_bytes: reported.spilled_bytes,
         stop_reason: reported.stop_reason.clone(),
+        stop_code: match reported.stop_code {
+            Some(code) => ReasonCode::try_from(code).unwrap_or_default(),
+            None => released::stop_code(reported.stop_reason()),
+        },
         node_counts: reported.nodes.iter().map(node_from_wire).collect::<Option<_>>()?,
         output_watermark: reported.output_watermark,
         generation: reported.generation,

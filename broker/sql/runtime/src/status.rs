@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use leat_formats::Warning;
+use leat_metadata::record::ReasonCode;
 use leat_operators::stage::{MergeCounts, SourceCounts};
 use leat_pipeline::operator::{OperatorId, Senders};
 use leat_plan::Stage;
@@ -49,6 +50,7 @@ pub struct StageStatus {
     pub generation: Option<u32>,
     /// Why the stage has stopped, if it has.
     pub stop_reason: Option<String>,
+    pub stop_code: ReasonCode,
     /// Whether some results are not acknowledged yet.
     pub(crate) is_delivering: bool,
     /// How many of the task's steps have used all their time within one entry.
@@ -108,6 +110,7 @@ impl Default for StageStatus {
             senders: Vec::new(),
             generation: None,
             stop_reason: None,
+            stop_code: ReasonCode::Unspecified,
             is_delivering: false,
             long_steps: 0,
             clock_ms: None,
@@ -121,7 +124,7 @@ impl StageStatus {
     pub(crate) fn into_paused(mut self) -> StageStatus {
         // A cycle would be credited with these again when another of its pipelines resumes.
         self.records_by_writer.clear();
-        StageStatus { state_bytes: 0, spilled_bytes: 0, is_behind: false, ..self }
+        StageStatus { state_bytes: 0, spilled_bytes: 0, is_behind: false, stop_code: ReasonCode::Unspecified, ..self }
     }
 }
 
@@ -132,7 +135,13 @@ impl StatusBoard {
 
     /// Records that a stage has stopped, and why.
     pub(crate) fn stop(&self, id: OperatorId, reason: String) {
-        self.statuses.lock().entry(id).or_default().stop_reason = Some(reason);
+        self.stop_with_code(id, ReasonCode::Unspecified, reason);
+    }
+
+    pub(crate) fn stop_with_code(&self, id: OperatorId, code: ReasonCode, reason: String) {
+        let mut statuses = self.statuses.lock();
+        let status = statuses.entry(id).or_default();
+        (status.stop_code, status.stop_reason) = (code, Some(reason));
     }
 
     /// Shows a stage as stopped for a while, whatever it reports itself. Returns whether that is new.

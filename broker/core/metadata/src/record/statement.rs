@@ -124,4 +124,44 @@ pub struct PipelinePaused {
     /// Whether the pipeline loses its retention hold, and so can never resume. From feature level 5.
     #[prost(bool, tag = "6")]
     pub revokes_hold: bool,
+    /// What `reason` says, for programs. From feature level 6.
+    #[prost(message, optional, tag = "7")]
+    pub cause: Option<PauseCause>,
+}
+
+/// Why a broker has paused a pipeline.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct PauseCause {
+    /// A [`ReasonCode`].
+    #[prost(enumeration = "ReasonCode", tag = "1")]
+    pub code: i32,
+    /// With [`ReasonCode::Feedback`], the ratio that the cycle has exceeded.
+    #[prost(uint64, tag = "2")]
+    pub feedback_ratio: u64,
+}
+
+impl From<ReasonCode> for PauseCause {
+    fn from(code: ReasonCode) -> PauseCause {
+        PauseCause { code: code.into(), feedback_ratio: 0 }
+    }
+}
+
+/// Why a pipeline is paused, or one of its stages has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum ReasonCode {
+    /// No reason, or one without a code.
+    Unspecified = 0,
+    /// Its cycle of topics does not converge.
+    Feedback = 1,
+    /// It would copy a topic into itself.
+    SelfCopy = 2,
+    /// It has endangered a broker.
+    Quarantine = 3,
+    /// Its sources no longer retain what it needs.
+    HoldRevoked = 4,
+    /// The metadata was rolled back during its migration.
+    MigrationFenced = 5,
+    /// A stage of the linear engine lacks memory.
+    LinearMemory = 6,
 }

@@ -293,6 +293,9 @@ pub struct ReportedStage {
     /// The record at `next_offset` is in an open transaction. From feature level 5.
     #[prost(bool, tag = "42")]
     pub awaits_transaction: bool,
+    /// The `ReasonCode` of `stop_reason`. From feature level 6.
+    #[prost(int32, optional, tag = "43")]
+    pub stop_code: Option<i32>,
 }
 
 /// The counters of one node of a graph, in the order in which the graph defines them.

@@ -42,8 +42,7 @@ pub struct Emission {
     pub headers: Vec<Header>,
 }
 
-/// Marks the reason of a linear stage that has stopped for lack of memory. Reasons are stored and
-/// reported as text.
+/// The remedy for a linear stage that lacks memory. Below feature level 6, peers recognize this text.
 pub const UPGRADE_REMEDY: &str = "move the pipeline to the operator graph with UPGRADE";
 
 /// Why a pipeline can't continue. It stops before the failing log entry, so that nothing is lost.

@@ -11,14 +11,16 @@ pub enum OperatorError {
     SpillUnreadable(String),
     /// Continuing would give wrong results, on this replica and on any other.
     Fatal(String),
+    /// The results of one entry exceed the memory of a linear stage.
+    EntryTooLarge(String),
 }
 
 impl From<StageError> for OperatorError {
     fn from(error: StageError) -> OperatorError {
         match error {
             StageError::SpillUnreadable(reason) => OperatorError::SpillUnreadable(reason),
+            StageError::EntryTooLarge(_) => OperatorError::EntryTooLarge(error.to_string()),
             StageError::Overflow(_)
-            | StageError::EntryTooLarge(_)
             | StageError::RecursionLimit(_)
             | StageError::PatternLimit(_)
             | StageError::InvalidMatch(_)
@@ -52,7 +54,9 @@ impl From<RestoreError> for OperatorError {
 impl From<OperatorError> for String {
     fn from(error: OperatorError) -> String {
         match error {
-            OperatorError::SpillUnreadable(reason) | OperatorError::Fatal(reason) => reason,
+            OperatorError::SpillUnreadable(reason)
+            | OperatorError::Fatal(reason)
+            | OperatorError::EntryTooLarge(reason) => reason,
         }
     }
 }

@@ -66,7 +66,7 @@ impl From<OperatorError> for StandbyExit {
     fn from(error: OperatorError) -> StandbyExit {
         match error {
             OperatorError::SpillUnreadable(reason) => StandbyExit::SpillUnreadable(reason),
-            OperatorError::Fatal(reason) => StandbyExit::Failed(reason),
+            OperatorError::Fatal(reason) | OperatorError::EntryTooLarge(reason) => StandbyExit::Failed(reason),
         }
     }
 }

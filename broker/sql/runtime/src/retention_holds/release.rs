@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use leat_metadata::record::{PipelinePaused, SavepointDropped, TopicDeleted};
+use leat_metadata::record::{PipelinePaused, ReasonCode, SavepointDropped, TopicDeleted};
 use leat_metadata::{INTEGRITY_LEVEL, Image, Kind, Savepoint, Statement};
 use leat_node::holds::Removal;
 use leat_node::partition::Partition;
@@ -278,6 +278,7 @@ impl Release<'_> {
             paused: true,
             reason: Some(reason.clone()),
             revokes_hold: true,
+            cause: crate::pause::stored_cause(&self.server.image(), ReasonCode::HoldRevoked.into()),
             ..PipelinePaused::default()
         };
         // After a failure, the next check tries again.

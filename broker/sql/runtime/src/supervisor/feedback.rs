@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use leat_metadata::record::{PauseCause, ReasonCode};
 use leat_metadata::{INTEGRITY_LEVEL, Image};
 use leat_pipeline::operator::{OperatorId, Role};
 use leat_plan::Stage;
@@ -18,9 +19,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The other brokers keep the buckets too, so that a new metadata leader credits nothing again.
 const FOLLOWER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The start of the reason for a pause. The ratio follows it.
-const REASON_PREFIX: &str = "its cycle of topics fed back more than ";
 
 /// A cycle starts as if this many records had entered it, so that a single one can iterate long.
 const INITIAL_RECORDS: u64 = 10;
@@ -74,8 +72,8 @@ struct Bucket {
 impl Bucket {
     /// The bucket with which a cycle resumes, from the reasons for which its pipelines are paused.
     /// A pause for any other reason than feedback keeps the tokens.
-    fn after_pause<'a>(mut self, reasons: impl Iterator<Item = &'a str>) -> Bucket {
-        let ratios = reasons.filter_map(|it| it.strip_prefix(REASON_PREFIX)?.split(' ').next()?.parse::<u64>().ok());
+    fn after_pause(mut self, causes: impl Iterator<Item = PauseCause>) -> Bucket {
+        let ratios = causes.filter(|it| it.code() == ReasonCode::Feedback).map(|it| it.feedback_ratio);
         if let Some(spent_ratio) = ratios.max() {
             return Bucket { spent_ratio, ..Bucket::default() };
         }
@@ -136,7 +134,7 @@ pub(super) async fn watch(pipelines: &Pipelines) {
                     Some(bucket) if runs(&cycle) => bucket,
                     bucket => {
                         let statements = image.statements().filter(|it| cycle.contains(&it.number));
-                        bucket.unwrap_or_default().after_pause(statements.filter_map(|it| it.pause_reason.as_deref()))
+                        bucket.unwrap_or_default().after_pause(statements.filter_map(|it| pause::cause_of(it)))
                     }
                 };
                 buckets.insert(cycle, bucket);
@@ -170,11 +168,12 @@ async fn check(pipelines: &Pipelines, cycle: &BTreeSet<u64>, bucket: &mut Bucket
             return;
         }
         let reason = format!(
-            "{REASON_PREFIX}{ratio} records for each that entered it: break the cycle, or \
+            "its cycle of topics fed back more than {ratio} records for each that entered it: break the cycle, or \
              raise leat.pipeline.feedback.ratio and RESUME"
         );
         for &pipeline in cycle {
-            pause(pipelines, pipeline, &reason).await;
+            pause(pipelines, pipeline, PauseCause { feedback_ratio: ratio, ..ReasonCode::Feedback.into() }, &reason)
+                .await;
         }
     }
 }
@@ -211,8 +210,8 @@ mod tests {
     #[test]
     fn a_resumed_backlog_is_credited_only_with_a_raised_ratio() {
         for (old_ratio, continues) in [(100, false), (50, true)] {
-            let reason = format!("{REASON_PREFIX}{old_ratio} records");
-            let mut bucket = Bucket::default().after_pause(std::iter::once(reason.as_str()));
+            let cause = PauseCause { feedback_ratio: old_ratio, ..ReasonCode::Feedback.into() };
+            let mut bucket = Bucket::default().after_pause(std::iter::once(cause));
             assert!(admit(&mut bucket, &[], 50_000));
             assert_eq!(admit(&mut bucket, &[(1, 50_000)], 50_000), continues);
         }

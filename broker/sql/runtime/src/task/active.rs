@@ -247,7 +247,12 @@ impl ActiveTask<'_> {
             long_steps: self.long_steps,
             clock_ms: self.operator.clock_ms(),
             records_by_writer: self.input_counts.by_writer.clone(),
-            stop_reason: self.stall_reason.clone().or_else(|| self.store_wait.failure.clone()),
+            stop_code: self.stall_reason.as_ref().map(|(code, _)| *code).unwrap_or_default(),
+            stop_reason: self
+                .stall_reason
+                .clone()
+                .map(|(_, reason)| reason)
+                .or_else(|| self.store_wait.failure.clone()),
         };
         let StageStatus { watermark, is_behind, output_watermark, last_data_at: last_record_at, .. } = status;
         let next_index = self.task.confirms_entries().then(|| self.operator.next_index());

@@ -24,6 +24,7 @@ mod standby;
 mod start;
 mod ticks;
 
+use leat_metadata::record::ReasonCode;
 use leat_operators::RestoreError;
 use leat_operators::stage::Target;
 use leat_pipeline::operator::{Control, Operator, OperatorError, OperatorId, RestoredOperator, Role};
@@ -121,7 +122,7 @@ struct ActiveTask<'a> {
     /// The smallest size of the state since the broker was last within its limit.
     admitted_bytes: u64,
     /// Why the stage applies no records for now.
-    stall_reason: Option<String>,
+    stall_reason: Option<(ReasonCode, String)>,
     store_wait: StoreWait,
     input_counts: InputCounts,
     long_steps: u64,
@@ -169,6 +170,8 @@ enum TaskExit {
     StoreUnavailable(String),
     /// Continuing would give wrong results.
     Stopped(String),
+    /// The results of one entry exceed the memory of a linear stage.
+    EntryTooLarge(String),
     /// The log has reached the entry at which the pipeline's next generation (plan version) starts.
     GenerationSwitched,
     /// A target has lost results that a replay from the last snapshot may produce again.
@@ -189,6 +192,7 @@ impl From<OperatorError> for TaskExit {
         match error {
             OperatorError::SpillUnreadable(reason) => TaskExit::SpillUnreadable(reason),
             OperatorError::Fatal(reason) => TaskExit::Stopped(reason),
+            OperatorError::EntryTooLarge(reason) => TaskExit::EntryTooLarge(reason),
         }
     }
 }
@@ -212,7 +216,7 @@ impl Task {
     pub(super) async fn run(self) {
         let run = async {
             if let Err(payload) = AssertUnwindSafe(self.follow_and_lead()).catch_unwind().await {
-                self.report_stop(Interrupted::from_panic(payload).to_string());
+                self.report_stop(ReasonCode::Unspecified, Interrupted::from_panic(payload).to_string());
             }
             std::future::pending::<()>().await;
         };
@@ -265,8 +269,12 @@ impl Task {
                     self.status_board.remove(self.id());
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
+                TaskExit::EntryTooLarge(reason) => {
+                    self.report_stop(ReasonCode::LinearMemory, reason);
+                    return std::future::pending().await;
+                }
                 TaskExit::Stopped(reason) => {
-                    self.report_stop(reason);
+                    self.report_stop(ReasonCode::Unspecified, reason);
                     // The task stays stopped until the pipeline is paused and resumed, or replaced.
                     return std::future::pending().await;
                 }
@@ -293,10 +301,10 @@ impl Task {
         }
     }
 
-    fn report_stop(&self, reason: String) {
+    fn report_stop(&self, code: ReasonCode, reason: String) {
         let (pipeline, partition) = (&self.role.pipeline.name, self.partition.dir_name());
         tracing::error!(pipeline, %partition, %reason, "a pipeline has stopped");
-        self.status_board.stop(self.id(), reason);
+        self.status_board.stop_with_code(self.id(), code, reason);
     }
 
     fn has_lost_leadership(&self, leader_epoch: i32) -> bool {

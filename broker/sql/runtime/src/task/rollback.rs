@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use leat_metadata::INTEGRITY_LEVEL;
+use leat_metadata::record::ReasonCode;
 use leat_operators::stage::Target;
 use leat_pipeline::operator::sequence_distance;
 use leat_plan::Stage;
@@ -98,7 +99,7 @@ impl Task {
     /// Reports that the stage has stopped, until its loss is accepted or this node no longer leads.
     /// The next attempt to run it checks again.
     pub(super) async fn stop_as_leader(&self, reason: String, leader_epoch: i32) {
-        self.report_stop(reason);
+        self.report_stop(ReasonCode::Unspecified, reason);
         while self.continue_once_accepted(leader_epoch).await.is_err() && !self.has_lost_leadership(leader_epoch) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use leat_metadata::record::ReasonCode;
 use leat_operators::stage::UPGRADE_REMEDY;
 
 use super::{ActiveTask, TaskExit};
@@ -24,7 +25,7 @@ impl ActiveTask<'_> {
     /// Whether the stage must not apply more records now. Reports each change of that.
     pub(super) fn check_stall(&mut self) -> bool {
         let reason = self.find_stall_reason();
-        if let (None, Some(reason)) = (&self.stall_reason, &reason) {
+        if let (None, Some((_, reason))) = (&self.stall_reason, &reason) {
             let (pipeline, partition) = (&self.task.role.pipeline.name, self.task.partition.dir_name());
             tracing::warn!(pipeline, %partition, reason, "a pipeline is stalled: its state is too large");
         }
@@ -51,14 +52,14 @@ impl ActiveTask<'_> {
         Ok(())
     }
 
-    fn find_stall_reason(&mut self) -> Option<String> {
+    fn find_stall_reason(&mut self) -> Option<(ReasonCode, String)> {
         let (server, is_graph) = (&self.task.server, self.task.is_graph());
         // The source stages of a graph have no state that grows with their input.
         if is_graph && !self.operator.is_exchange() {
             return None;
         }
         if let Err(low) = self.task.usage.disk.headroom(server, server.node_id) {
-            return Some(low.stall_reason());
+            return Some((ReasonCode::Unspecified, low.stall_reason()));
         }
         let linear_bytes_max = self.task.worker.account.pool().request_bytes_max();
         if !is_graph && self.account.budget.may_exceed(linear_bytes_max, || 0) {
@@ -66,17 +67,18 @@ impl ActiveTask<'_> {
         }
         let bytes = self.account.bytes();
         if !is_graph && bytes > linear_bytes_max {
-            return Some(format!(
+            let reason = format!(
                 "the state of one partition takes {bytes} bytes, and a linear stage can use a quarter of \
                  leat.memory.bytes: raise that, and {UPGRADE_REMEDY}, after which only the disk limits the state"
-            ));
+            );
+            return Some((ReasonCode::LinearMemory, reason));
         }
         let limit = StateLimit::of(server, is_graph)?;
         let bytes = match limit {
             StateLimit::Broker(limit) => self.excess_on_broker(limit),
             StateLimit::Pipeline(limit) => self.excess_in_pipeline(limit),
         };
-        bytes.map(|bytes| limit.exceeded_message(bytes))
+        bytes.map(|bytes| (ReasonCode::Unspecified, limit.exceeded_message(bytes)))
     }
 
     /// The state of this pipeline on this node, if it exceeds `limit`.

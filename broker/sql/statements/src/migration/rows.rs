@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use leat_formats::schema::Schemas;
 use leat_formats::{Decoder, RecordInput, read_records};
+use leat_metadata::record::ReasonCode;
 use leat_metadata::{ErrorKind, OUTPUT_RESTORE, Statement};
 use leat_node::append::deliver;
 use leat_node::peers::AppendOutcome;
@@ -171,7 +172,7 @@ impl Writer<'_> {
         self.require_pending().await?;
         let reason = "after a restore or recovery, its output has partitions from before and after its migration: \
                       recreate it with CREATE OR REPLACE ... START FROM EARLIEST";
-        pause(self.pipelines, self.successor.number, reason).await;
+        pause(self.pipelines, self.successor.number, ReasonCode::MigrationFenced.into(), reason).await;
         Err(Failure::new(ErrorKind::Conflict, reason))
     }
 

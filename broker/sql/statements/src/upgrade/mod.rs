@@ -8,12 +8,12 @@ mod formats;
 pub(crate) use self::faults::recent_faults;
 
 use leat_config::Overrides;
+use leat_metadata::record::ReasonCode;
 use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, SQL_SEMANTICS_V2_LEVEL, Statement};
-use leat_operators::stage::UPGRADE_REMEDY;
 use leat_planner::compile::{Action, CONVERTED_ENGINE, ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, RULES_SETTING};
 use leat_planner::sql;
 use leat_sql_catalog::{GRAPH_RULES_VERSION, recompile, rules_version};
-use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines};
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, Reports};
 
 use super::create::{CreateAs, NewPipeline};
 use super::stored::StoredStatement;
@@ -95,8 +95,8 @@ async fn convert(pipelines: &Pipelines, name: &str, out: &EventSender) -> Result
         Err(reason) => return out.send(Event::Notice(format!("{name} stays linear: {reason}."))).await.map(|()| false),
     };
     // A stage that has stopped for lack of memory cannot reach a savepoint.
-    let is_stuck =
-        PipelineState::collect(pipelines, entry).await.reason().is_some_and(|it| it.contains(UPGRADE_REMEDY));
+    let reports = Reports::collect(pipelines, Some(statement.number)).await;
+    let is_stuck = reports.stages.iter().any(|it| it.status.stop_code == ReasonCode::LinearMemory);
     let is_own_table = plan.output().is_table && plan.output().name == name;
     let notice = if !is_stuck {
         migration::run(pipelines, out.caller(), &stored, (entry, &plan), None).await?

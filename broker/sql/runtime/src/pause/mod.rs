@@ -1,9 +1,11 @@
 //! Pauses a pipeline on a broker's own initiative, durably and with a reason.
 
+pub(crate) mod released;
+
 use std::time::Duration;
 
-use leat_metadata::record::PipelinePaused;
-use leat_metadata::{INTEGRITY_LEVEL, Image, Kind, Record};
+use leat_metadata::record::{PauseCause, PipelinePaused};
+use leat_metadata::{INTEGRITY_LEVEL, Image, Kind, Record, SQL_REVISION_LEVEL, Statement};
 
 use crate::Pipelines;
 
@@ -11,23 +13,34 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The record that pauses a pipeline; a `number` of 0 matches any. Below feature level 5, the
 /// metadata cannot store the reason.
-pub fn pause_record(image: &Image, name: &str, number: u64, reason: &str) -> Record {
-    let mut record = PipelinePaused { name: name.to_owned(), paused: true, ..PipelinePaused::default() };
+pub fn pause_record(image: &Image, name: &str, number: u64, cause: PauseCause, reason: &str) -> Record {
+    let cause = stored_cause(image, cause);
+    let mut record = PipelinePaused { name: name.to_owned(), paused: true, cause, ..PipelinePaused::default() };
     if image.level() >= INTEGRITY_LEVEL {
         (record.reason, record.number) = (Some(reason.to_owned()), number);
     }
     Kind::PipelinePaused(record).into()
 }
 
+/// `None` while some broker may not know causes.
+pub(crate) fn stored_cause(image: &Image, cause: PauseCause) -> Option<PauseCause> {
+    (image.level() >= SQL_REVISION_LEVEL).then_some(cause)
+}
+
+/// Why a broker has paused a pipeline, if one has.
+pub(crate) fn cause_of(statement: &Statement) -> Option<PauseCause> {
+    statement.pause_cause.or_else(|| statement.pause_reason.as_deref().map(released::pause_cause))
+}
+
 /// Returns once the pipeline with this number is paused or dropped. `reason` names the cause and
 /// the remedy; users see it until they resume the pipeline.
-pub async fn pause(pipelines: &Pipelines, pipeline: u64, reason: &str) {
+pub async fn pause(pipelines: &Pipelines, pipeline: u64, cause: PauseCause, reason: &str) {
     let server = &pipelines.server;
     loop {
         let image = server.image();
         let Some(statement) = image.statements().find(|it| it.number == pipeline && !it.paused) else { return };
         let name = statement.name.as_str();
-        match server.commit_records(vec![pause_record(&image, name, pipeline, reason)]).await {
+        match server.commit_records(vec![pause_record(&image, name, pipeline, cause, reason)]).await {
             Ok(_) => {
                 if image.level() < INTEGRITY_LEVEL {
                     pipelines.status_board.pause_reasons.lock().insert(pipeline, reason.to_owned());
