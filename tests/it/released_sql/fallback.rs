@@ -21,13 +21,7 @@ async fn a_refused_statement_runs_under_version_2_unless_the_session_sets_versio
             "ignores PARTITION BY",
             json!([["a", 1], ["b", 2]]),
         ),
-        (
-            "hinted",
-            "STREAM",
-            "/*+ LOOKUP('table'='u') */ id, n FROM clicks",
-            "ignores hints",
-            json!([["a", 1], ["b", 2]]),
-        ),
+        ("hinted", "STREAM", "/*+ UNKNOWN */ id, n FROM clicks", "ignores hints", json!([["a", 1], ["b", 2]])),
         ("offsets", "STREAM", "id, ROWOFFSET AS o FROM large", "ROWOFFSET", json!([["b", 0]])),
         ("changes", "STREAM", "id, n FROM sums", "replace earlier ones", json!([["a", 1], ["b", 2]])),
     ] {
@@ -40,6 +34,27 @@ async fn a_refused_statement_runs_under_version_2_unless_the_session_sets_versio
         assert_eq!(versions(&broker).await[name], "2");
         assert_eq!(sorted_rows(&broker, &format!("SELECT * FROM {name};")).await, rows, "{name}");
     }
+}
+
+#[tokio::test]
+async fn a_hint_of_flink_changes_neither_the_rules_nor_the_plan() {
+    let broker = broker_with_sources(&[]).await;
+    let window = "SELECT id, COUNT(*) AS n FROM clicks c WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY id";
+    for (query, hint) in [
+        (GROUPED_JOIN, "STATE_TTL('c'='1d')"),
+        (GROUPED_JOIN, "LOOKUP('table'='u', 'async'='true'), BROADCAST(u)"),
+        (window, "STATE_TTL('c'='1d')"),
+    ] {
+        let plain = format!("EXPLAIN CREATE TABLE t AS {query};");
+        let hinted = run(&broker, &plain.replace("SELECT", &format!("SELECT /*+ {hint} */"))).await;
+        assert_eq!((hinted.rows, &*hinted.notices), (run(&broker, &plain).await.rows, ""), "{hint}");
+    }
+    let script = "
+        CREATE TABLE resumed (n INT) WITH ('connector'='kafka', 'topic'='clicks', 'format'='json',
+            'scan.startup.mode'='group-offsets', 'properties.group.id'='a');
+        CREATE TABLE t AS SELECT n FROM resumed /*+ OPTIONS('properties.group.id'='b') */;";
+    run(&broker, script).await;
+    assert_eq!(versions(&broker).await, json!({ "t": "3" }));
 }
 
 #[tokio::test]
@@ -172,7 +187,7 @@ async fn a_statement_set_reads_a_view_and_inserts_into_it() {
 #[tokio::test]
 async fn the_notice_says_that_a_join_falls_back_to_a_lookup() {
     let broker = broker_with_sources(&[]).await;
-    let join = "EXPLAIN CREATE STREAM s AS SELECT /*+ STATE_TTL('typo'='1h') */ c.id, u.city
+    let join = "EXPLAIN CREATE STREAM s AS SELECT /*+ UNKNOWN */ c.id, u.city
         FROM clicks c JOIN users u ON c.id = u.id;";
     assert!(run(&broker, join).await.notices.contains("Its join is a lookup"));
 }

@@ -11,14 +11,14 @@ pub const LATEST_REVISION: u32 = 1;
 /// A field for each correction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Corrections {
-    /// An inferred column has one type, however the statement uses it.
-    pub has_fixed_column_types: bool,
-    /// A hint of Flink that has no effect is ignored, not refused.
-    pub ignores_flink_hints: bool,
+    /// An inferred time that Avro encodes as a number stays a time, and is converted where a number is needed.
+    pub converts_encoded_times: bool,
+    /// A valid hint of Flink is applied or ignored. A refusal would select rules version 2.
+    pub accepts_flink_hints: bool,
 }
 
 impl Corrections {
     pub(super) fn of(revision: u32) -> Corrections {
-        Corrections { has_fixed_column_types: revision >= 1, ignores_flink_hints: revision >= 1 }
+        Corrections { converts_encoded_times: revision >= 1, accepts_flink_hints: revision >= 1 }
     }
 }

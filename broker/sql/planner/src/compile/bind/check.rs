@@ -4,9 +4,10 @@ use super::unnest::is_explode;
 use crate::compile::catalog::{Catalog, Definition};
 use crate::compile::grouped::is_grouped;
 use crate::compile::query::check_clauses;
+use crate::compile::session::Session;
 use crate::compile::typer::location_of;
 use crate::sql::walk::{find_all, item_expr};
-use crate::sql::{Error, Query, TableKind, TableReference};
+use crate::sql::{Error, Hint, HintKind, Query, TableKind, TableReference};
 use sqlparser::ast::{self, Expr, FunctionArguments, SelectItem};
 
 /// The expressions of a query's own clauses, except those in `FROM`.
@@ -133,10 +134,15 @@ pub(super) fn flat_source<'a>(query: &Query, catalog: &'a Catalog) -> Option<&'a
     catalog.find(query.source().filter(|_| is_flat(query) && check_query(query).is_ok())?)
 }
 
-/// Whether a flat query without a window function has a hint.
-pub(super) fn has_hints(query: &Query) -> bool {
+/// Whether a flat query without a window function has a hint that needs the binder. Windows and pull
+/// queries have no state for `STATE_TTL` to expire.
+pub(super) fn has_hints(query: &Query, session: &Session) -> bool {
+    let is_ignored = |hint: &Hint| {
+        session.corrections().accepts_flink_hints
+            && hint.parse().is_ok_and(|kinds| kinds.iter().all(|it| matches!(it, HintKind::StateTtl(_))))
+    };
     let first = query.from.as_ref().map(|from| &from.first.kind);
-    !query.hints.is_empty() || matches!(first, Some(TableKind::Named(_, hints)) if !hints.is_empty())
+    !query.hints.iter().all(is_ignored) || matches!(first, Some(TableKind::Named(_, hints)) if !hints.is_empty())
 }
 
 /// Whether a flat query can turn a row into several.

@@ -21,7 +21,7 @@ pub(in crate::compile) fn is_pull_query(query: &Query, catalog: &Catalog, sessio
         || query.start.is_some()
         || query.select.having.is_some()
         || !query.partition_by.is_empty();
-    let is_plain = !has_other_clause && !has_unnest(query) && !has_hints(query);
+    let is_plain = !has_other_clause && !has_unnest(query) && !has_hints(query, session);
     projected_source(query, catalog).filter(|_| is_plain).is_some_and(|source| {
         let has_topic = source.view.as_ref().is_none_or(|view| view.is_materialized() || !query.min_offsets.is_empty());
         let (scope, conditions) = (Scope::new(source, None, session), Vec::from_iter(&query.select.selection));

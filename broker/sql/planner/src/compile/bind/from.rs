@@ -75,11 +75,7 @@ impl<'a> Binder<'a> {
             self.fallback_names.extend(relation.scope.fallback_names());
             check_where_case(query, &relation.scope, cx)?;
         }
-        if let Some(hint) = inputs.state_ttls.first() {
-            let error =
-                Error::at(hint.at, format!("STATE_TTL names '{}', which is no input of a regular join", hint.name));
-            return Err(error.expected("the name or alias of such an input; no other state expires"));
-        }
+        self.unused_state_ttls(&inputs.state_ttls)?;
         Ok((relation, inputs.conjuncts))
     }
 

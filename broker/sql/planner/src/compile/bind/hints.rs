@@ -1,4 +1,4 @@
-//! Applies hints. One that Leat does not implement is refused, unless it cannot change results.
+//! Applies hints. One of Flink's that Leat does not implement gets a notice, and any other is refused.
 
 use super::Binder;
 use crate::compile::catalog::Definition;
@@ -11,6 +11,9 @@ use sqlparser::tokenizer::Location;
 
 /// Hints that only choose how Flink executes a join.
 const EXECUTION_HINTS: [&str; 5] = ["BROADCAST", "SHUFFLE_HASH", "SHUFFLE_MERGE", "NEST_LOOP", "MULTI_JOIN"];
+
+/// Hints for retries and early results, which Leat's joins do not have.
+const TIMING_HINTS: [&str; 2] = ["LOOKUP", "EARLY_FIRE"];
 
 const START_OPTIONS: [&str; 3] =
     ["scan.startup.mode", "scan.startup.timestamp-millis", "scan.startup.specific-offsets"];
@@ -36,7 +39,7 @@ impl Binder<'_> {
             }
         }
         let options = Options(&settings);
-        let (start, bound) = flink_scan_range(&options)?;
+        let (mut start, bound) = flink_scan_range(&options)?;
         for setting in &settings {
             match setting.name.as_str() {
                 name if START_OPTIONS.contains(&name) => check_start(start.as_ref(), setting)?,
@@ -44,7 +47,10 @@ impl Binder<'_> {
                 "properties.group.id"
                     if start.is_none() && matches!(definition.start, Some(StartPosition::Group(_))) =>
                 {
-                    check_start(None, setting)?;
+                    if self.session.corrections().accepts_flink_hints {
+                        start = Some(StartPosition::Group(setting.value.clone()));
+                    }
+                    check_start(start.as_ref(), setting)?;
                 }
                 "scan.bounded.mode" => definition.bound = bound,
                 "idle" | "scan.watermark.idle-timeout" => definition.idle_timeout_ms = duration(setting)?,
@@ -90,12 +96,28 @@ impl Binder<'_> {
     }
 
     fn other_hint(&mut self, name: &str, at: Location) -> Result<(), Error> {
-        if !EXECUTION_HINTS.contains(&name) {
+        let is_ignored = EXECUTION_HINTS.contains(&name)
+            || (TIMING_HINTS.contains(&name) && self.session.corrections().accepts_flink_hints);
+        if !is_ignored {
             return Err(
                 Error::unsupported(at, format!("the hint {name} is not supported")).expected("OPTIONS or STATE_TTL")
             );
         }
         self.notice(format!("The hint {name} has no effect here."));
+        Ok(())
+    }
+
+    /// Reports the arguments of `STATE_TTL` that no join has taken.
+    pub(super) fn unused_state_ttls(&mut self, hints: &[Setting]) -> Result<(), Error> {
+        for hint in hints {
+            let problem = format!("STATE_TTL names '{}', which is no input of a regular join", hint.name);
+            if !self.session.corrections().accepts_flink_hints {
+                return Err(
+                    Error::at(hint.at, problem).expected("the name or alias of such an input; no other state expires")
+                );
+            }
+            self.notice(format!("Warning: {problem}, so it expires nothing. A window limits the state of groups."));
+        }
         Ok(())
     }
 

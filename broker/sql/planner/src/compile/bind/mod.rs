@@ -347,6 +347,6 @@ pub(super) fn is_plain_window(query: &Query, catalog: &Catalog, session: &Sessio
         && query.joins().is_empty()
         && query.window.is_some()
         && !query.has_over
-        && !check::has_hints(&query)
+        && !check::has_hints(&query, session)
         && super::query::plan(&query, catalog, session).is_ok()
 }
