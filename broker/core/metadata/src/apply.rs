@@ -238,7 +238,8 @@ impl Image {
         self.track_tiering(id, &configs);
         self.partition_count += partitions.len() as u64;
         self.topic_names.insert(id, name.clone());
-        self.topics.insert(name.clone(), Arc::new(Topic { name, id, partitions, configs, role: record.role() }));
+        let (role, created_by) = (record.role(), record.created_by.clone());
+        self.topics.insert(name.clone(), Arc::new(Topic { name, id, partitions, configs, role, created_by }));
         Ok(Outcome::Done)
     }
 

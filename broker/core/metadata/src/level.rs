@@ -95,6 +95,10 @@ pub const QUALIFIED_NAMES_LEVEL: u32 = 6;
 /// levels would not replay it.
 pub const JOURNAL_LEVEL: u32 = 6;
 
+/// The level from which a topic records the definition that has created it, and a watermark entry can
+/// be limited to the existing declarations. Releases that support only lower levels would ignore both.
+pub const OWNERSHIP_LEVEL: u32 = 6;
+
 /// The level from which SQL statements are stored with the revision of their rules, and pauses with
 /// their cause. Releases that support only lower levels would compile such statements differently.
 pub const SQL_REVISION_LEVEL: u32 = 6;

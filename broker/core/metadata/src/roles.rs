@@ -27,6 +27,12 @@ impl Image {
             && self.savepoints().all(|savepoint| savepoint.state_topic != topic.id)
     }
 
+    /// Whether a topic is or was the output of a pipeline. If that has not recorded itself as the
+    /// creator, it is known by the topic that it leaves for rejected rows.
+    pub fn has_results(&self, topic: &Topic) -> bool {
+        topic.created_by.is_some() || self.topic(&format!("{}-rejected", topic.name)).is_some()
+    }
+
     /// Gives roles to the topics from before feature level 5. The side outputs of a terminated
     /// pipeline are known only by their names.
     pub(super) fn infer_topic_roles(&mut self) {

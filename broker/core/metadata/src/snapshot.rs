@@ -207,6 +207,8 @@ struct TopicBody {
     configs: Vec<ConfigEntry>,
     #[prost(enumeration = "TopicRole", tag = "5")]
     role: i32,
+    #[prost(string, optional, tag = "6")]
+    created_by: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -444,6 +446,7 @@ fn topic_body(topic: &Topic) -> TopicBody {
         partitions: topic.partitions.iter().map(partition_body).collect(),
         configs: entries(&topic.configs),
         role: topic.role as i32,
+        created_by: topic.created_by.clone(),
     }
 }
 
@@ -458,7 +461,8 @@ fn topic_from_body(body: TopicBody) -> Result<Topic, Error> {
         Ok(partition_from_body(partition))
     });
     let partitions = partitions.collect::<Result<_, _>>()?;
-    Ok(Topic { name: Str::from(body.name), id, partitions, configs: overrides(body.configs), role })
+    let configs = overrides(body.configs);
+    Ok(Topic { name: Str::from(body.name), id, partitions, configs, role, created_by: body.created_by })
 }
 
 fn partition_body(partition: &Partition) -> PartitionBody {

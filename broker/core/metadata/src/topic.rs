@@ -21,6 +21,8 @@ pub struct Topic {
     pub configs: Overrides,
     /// What it was created for.
     pub role: TopicRole,
+    /// The stream, table or view that has created it for its results. Unknown before feature level 6.
+    pub created_by: Option<String>,
 }
 
 impl Topic {

@@ -49,6 +49,7 @@ mod tests {
             partitions: partitions.collect(),
             configs: Overrides::new(),
             role: Default::default(),
+            created_by: None,
         }
     }
 

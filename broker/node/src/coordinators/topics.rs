@@ -58,6 +58,6 @@ pub fn create(
         Ok(partitions)
     };
     Some(assign().map(|partitions| {
-        record(name, new_id(), TopicPlan { partitions, configs: configs.collect(), role: Default::default() })
+        record(name, new_id(), TopicPlan { partitions, configs: configs.collect(), ..TopicPlan::default() })
     }))
 }

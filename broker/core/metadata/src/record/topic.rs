@@ -23,6 +23,9 @@ pub struct TopicCreated {
     /// Who owns it. From feature level 5.
     #[prost(enumeration = "TopicRole", tag = "5")]
     pub role: i32,
+    /// The stream, table or view that creates it for its results. From feature level 6.
+    #[prost(string, optional, tag = "6")]
+    pub created_by: Option<String>,
 }
 
 /// What a topic was created for. It outlives the statement that created the topic.

@@ -23,14 +23,16 @@ pub struct NewTopic<'a> {
     pub assignments: Vec<(i32, &'a [i32])>,
     pub configs: Vec<(&'a str, Option<&'a str>)>,
     pub role: TopicRole,
+    pub created_by: Option<&'a str>,
 }
 
 /// The placement and configuration of a validated new topic.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TopicPlan {
     pub partitions: Vec<Placement>,
     pub configs: Overrides,
     pub role: TopicRole,
+    pub created_by: Option<String>,
 }
 
 /// Plans the topics of one request. Each placement takes the earlier ones into account.
@@ -93,7 +95,8 @@ impl<'a> TopicPlanner<'a> {
             self.config.leat_max_partitions,
         )?;
         self.planned_partitions += partitions.len() as u64;
-        Ok(TopicPlan { partitions, configs, role })
+        let created_by = new_topic.created_by.filter(|_| self.image.level() >= crate::OWNERSHIP_LEVEL);
+        Ok(TopicPlan { partitions, configs, role, created_by: created_by.map(str::to_owned) })
     }
 }
 
@@ -195,5 +198,6 @@ pub fn record(name: &str, id: Uuid, plan: TopicPlan) -> Kind {
         partitions: plan.partitions,
         configs: plan.configs.iter().map(|(key, value)| ConfigEntry::set(key, value)).collect(),
         role: plan.role as i32,
+        created_by: plan.created_by,
     })
 }

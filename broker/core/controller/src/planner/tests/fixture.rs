@@ -133,6 +133,7 @@ impl Fixture {
                 partitions,
                 configs: Vec::new(),
                 role: role as i32,
+                created_by: None,
             }));
             for (log, partition) in logs.iter().zip(0..) {
                 if log.moving_from.is_some() {
