@@ -294,6 +294,7 @@ impl Harness {
             name: name.to_owned(),
             plan: plan.clone(),
             earlier_plans: Vec::new(),
+            declarations: Vec::new(),
             topics,
             source_partitions,
             table_partitions,

@@ -334,6 +334,7 @@ impl Tasks {
             name: entry.statement.name.clone(),
             plan,
             earlier_plans: entry.previous_plans.clone(),
+            declarations: crate::declarations::of(&entry.statement),
             topics: topics.clone(),
             source_partitions: partition_count(topics.source),
             table_partitions: topics.table.map_or(0, partition_count),

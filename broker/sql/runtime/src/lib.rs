@@ -17,6 +17,7 @@
 pub mod account;
 pub mod budget;
 pub mod connectors;
+pub mod declarations;
 pub mod delivery;
 mod disk_throttle;
 mod error;

@@ -282,7 +282,7 @@ pub(crate) fn watermark_before_start(
             break;
         }
         if let Control::Advance(advance) = control
-            && pipeline.is_target_of(&advance)
+            && pipeline.is_target_of(&advance, stage)
         {
             max_watermark = max_watermark.max(Some(advance.watermark));
         }

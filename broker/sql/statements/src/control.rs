@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use leat_metadata::record::PipelinePaused;
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Kind, Topic};
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Kind, OWNERSHIP_LEVEL, Topic};
+use leat_node::clock::now_ms;
 use leat_node::server::Server;
 use leat_pipeline::operator::{Advance, Control};
 use leat_sql_catalog::view_topics;
@@ -132,7 +133,13 @@ pub(super) async fn advance(
             targets.extend(sources.iter().filter(|topic| reads(topic)).map(|topic| (*topic, reader.statement.number)));
         }
     }
+    // Nothing undoes the entry, and a time in the future makes all rows until then late. So the
+    // topic can be declared anew to get rid of it.
+    let newest = image.statements().map(|statement| statement.number).max();
+    let all_readers =
+        newest.filter(|_| to_ms > now_ms() && image.level() >= OWNERSHIP_LEVEL).map_or(0, Advance::declarations_up_to);
     for &(topic, pipeline) in &targets {
+        let pipeline = if pipeline == 0 { all_readers } else { pipeline };
         for partition in 0..topic.partition_count() {
             let (group, advance) = (GroupId { topic_id: topic.id, partition }, Advance { pipeline, watermark: to_ms });
             punctuate(server, group, &Control::Advance(advance)).await.map_err(|reason| {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use leat_config::Overrides;
 use leat_config::topic::TopicConfig;
-use leat_metadata::INTEGRITY_LEVEL;
+use leat_metadata::{INTEGRITY_LEVEL, OWNERSHIP_LEVEL};
 use leat_node::server::Server;
 use leat_plan::graph::{Graph, NodeKind};
 use leat_plan::{PhysicalPlan, StartPosition};
-use leat_sql_runtime::{Catalog, start_offsets};
+use leat_sql_runtime::{Catalog, declarations, start_offsets};
 
 use super::progress;
 
@@ -25,6 +25,9 @@ pub(super) async fn record(
         return settings;
     }
     settings.insert(start_offsets::SETTING.to_owned(), start_offsets::capture(server, plan).await);
+    if image.level() >= OWNERSHIP_LEVEL {
+        settings.insert(declarations::SETTING.to_owned(), declarations::capture(&image, plan));
+    }
     if let PhysicalPlan::Graph(graph) = plan {
         for source in Arc::make_mut(graph).sources_mut().filter(|source| source.watermark_from_writer) {
             let Some(topic) = image.topic(&source.topic) else { continue };

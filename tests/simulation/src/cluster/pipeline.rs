@@ -150,6 +150,7 @@ impl SimPipeline {
             further_partitions: vec![1; topics.further_sources.len()],
             plan,
             earlier_plans: Vec::new(),
+            declarations: Vec::new(),
             topics,
             source_partitions: SOURCE_PARTITION_COUNT,
             table_partitions: 0,

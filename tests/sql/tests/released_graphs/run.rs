@@ -108,6 +108,7 @@ fn pipeline(graph: Graph, partitions: i32) -> Pipeline {
         name: "pinned".to_owned(),
         plan: graph.into(),
         earlier_plans: Vec::new(),
+        declarations: Vec::new(),
         topics: PipelineTopicIds {
             source: id,
             output: id,

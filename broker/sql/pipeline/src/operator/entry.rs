@@ -38,9 +38,23 @@ pub struct Tick {
 /// An entry that advances the watermark immediately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Advance {
-    /// The pipeline's number; 0 addresses every pipeline that reads the partition.
+    /// The pipeline's number, 0 for every reader of the partition, or [`Advance::declarations_up_to`].
     pub pipeline: u64,
     pub watermark: i64,
+}
+
+impl Advance {
+    const DECLARATIONS_FLAG: u64 = 1 << 63;
+
+    /// Addresses the readers of the declarations with statement numbers up to this one.
+    pub fn declarations_up_to(number: u64) -> u64 {
+        Advance::DECLARATIONS_FLAG | number
+    }
+
+    /// Whether it addresses all readers of a declaration, or with `None` those of an undeclared topic.
+    pub fn applies_to(&self, declaration: Option<u64>) -> bool {
+        self.pipeline == 0 || declaration.is_some_and(|number| Advance::declarations_up_to(number) <= self.pipeline)
+    }
 }
 
 /// A pipeline starts at an offset of this partition.

@@ -114,7 +114,9 @@ impl Operator {
                 stage.push_tick(tick.elapsed_ms, tick.wall_ms);
                 self.has_rows_since_tick = false;
             }
-            Control::Advance(advance) if pipeline.is_target_of(advance) || stage.writer() == Some(advance.pipeline) => {
+            Control::Advance(advance)
+                if pipeline.is_target_of(advance, self.role.stage) || stage.writer() == Some(advance.pipeline) =>
+            {
                 stage.push_advance(advance.watermark)
             }
             Control::Start(start) if is_own(start.pipeline) && start.scan == scan => stage.push_start(),

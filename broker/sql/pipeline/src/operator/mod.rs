@@ -383,7 +383,7 @@ impl Operator {
                 self.has_rows_since_tick = false;
             }
             Control::Start(start) if start.pipeline == pipeline.number => stage.on_start(out),
-            Control::Advance(advance) if pipeline.is_target_of(advance) => {
+            Control::Advance(advance) if pipeline.is_target_of(advance, self.role.stage) => {
                 stage.advance_watermark(advance.watermark, out)?
             }
             _ => {}

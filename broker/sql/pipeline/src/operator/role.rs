@@ -56,6 +56,8 @@ pub struct Pipeline {
     /// The numbers of the pipelines that the savepoint's state comes from. Entries that were
     /// committed for them apply to this pipeline too.
     pub lineage: Vec<u64>,
+    /// The statement number of the declaration of each source, where it was recorded.
+    pub declarations: Vec<Option<u64>>,
     /// The number of rows after which a source stage flushes its changes.
     pub flush_rows: u64,
     /// See [`StageConfig::scalar_json`].
@@ -107,9 +109,14 @@ impl Pipeline {
         self.lineage.first().copied().unwrap_or(self.number)
     }
 
-    /// Whether a watermark entry is addressed to this pipeline.
-    pub fn is_target_of(&self, advance: &Advance) -> bool {
-        [0, self.number].contains(&advance.pipeline) || self.lineage.contains(&advance.pipeline)
+    /// Whether a watermark entry in the input of a stage is addressed to this pipeline.
+    pub fn is_target_of(&self, advance: &Advance, stage: Stage) -> bool {
+        let source = if stage == Stage::Table { 1 } else { usize::from(stage.scan_index()) };
+        // A declaration is older than its readers.
+        let declaration = self.declarations.get(source).copied().flatten().unwrap_or(self.writer_number());
+        advance.applies_to(Some(declaration))
+            || advance.pipeline == self.number
+            || self.lineage.contains(&advance.pipeline)
     }
 
     /// The plan of a generation; `None` if this broker does not know the generation yet.

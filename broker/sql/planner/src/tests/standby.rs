@@ -38,6 +38,7 @@ pub(super) fn role_of(text: &str, session: &compile::Session, flush_rows: u64, s
         name: "b".to_owned(),
         plan: plans.next().unwrap(),
         earlier_plans: Vec::new(),
+        declarations: Vec::new(),
         topics: PipelineTopicIds { source, output, ..PipelineTopicIds::default() },
         source_partitions: 1,
         table_partitions: 0,

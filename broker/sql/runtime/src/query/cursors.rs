@@ -185,10 +185,11 @@ impl<'a> Cursors<'a> {
         Ok(indexes)
     }
 
-    /// Makes cursors also return the watermarks that a pipeline has recorded in their partitions.
-    pub fn follow_writer(&mut self, indexes: Range<usize>, writer: u64) {
+    /// Makes cursors also return the watermarks that are addressed to the readers of a declaration,
+    /// and those that a pipeline has recorded in their partitions.
+    pub fn follow_watermarks(&mut self, indexes: Range<usize>, declaration: Option<u64>, writer: Option<u64>) {
         for cursor in &mut self.cursors[indexes] {
-            cursor.next.writer = writer;
+            (cursor.next.declaration, cursor.next.writer) = (declaration, writer.unwrap_or(0));
         }
     }
 
@@ -206,6 +207,7 @@ impl<'a> Cursors<'a> {
             until_offset: i64::MAX,
             min_timestamp: next.min_timestamp,
             writer: next.writer,
+            declaration: next.declaration,
             ..Fetch::default()
         };
         let cursor = Cursor::new(GroupId { partition: group.partition + 1, ..group }, topic.clone(), fetch);

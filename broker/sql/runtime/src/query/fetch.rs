@@ -52,6 +52,9 @@ pub(super) struct Fetch {
     /// The size of a read, or 0 for the default.
     #[prost(uint32, tag = "11")]
     pub(super) bytes_max: u32,
+    /// The statement number of the stream or table that the query reads.
+    #[prost(uint64, optional, tag = "12")]
+    pub(super) declaration: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -172,7 +175,9 @@ impl FetchResponse {
                     let (elapsed_ms, wall_ms) = (tick.elapsed_ms, tick.wall_ms);
                     self.entries.push(FetchedEntry { elapsed_ms, wall_ms, ..FetchedEntry::default() });
                 }
-                Entry::Control(Control::Advance(advance)) if [0, self.next.writer].contains(&advance.pipeline) => {
+                Entry::Control(Control::Advance(advance))
+                    if advance.applies_to(self.next.declaration) || advance.pipeline == self.next.writer =>
+                {
                     self.entries.push(FetchedEntry { watermark: Some(advance.watermark), ..FetchedEntry::default() });
                 }
                 Entry::Skipped(header) => {

@@ -98,11 +98,10 @@ impl Input {
         let image = cx.pipelines.server.image();
         let topic = require(&image, &source.topic)?;
         let opened = cursors.open(topic, &source.start, range, scan.is_bounded).await?;
-        if scan.follows_writer
-            && let Some(writer) = recording_writer(&cx.pipelines.catalog(&image), topic.id)
-        {
-            cursors.follow_writer(opened.clone(), writer);
-        }
+        let catalog = cx.pipelines.catalog(&image);
+        let declaration = catalog.find(&source.name).ok().map(|entry| entry.statement.compile_order);
+        let writer = scan.follows_writer.then(|| recording_writer(&catalog, topic.id)).flatten();
+        cursors.follow_watermarks(opened.clone(), declaration, writer);
         Ok(opened.map(|_| Input::new(scan)).collect())
     }
 
