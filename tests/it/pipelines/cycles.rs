@@ -24,7 +24,7 @@ async fn feedback_that_converges_runs_and_a_copy_into_its_source_starts_paused()
 
     let script = "CREATE STREAM raw_orders (n INT) WITH (kafka_topic='orders', partitions=1);
         INSERT INTO raw_orders VALUES (1);
-        CREATE STREAM orders AS SELECT * FROM raw_orders WHERE n > 0;";
+        CREATE STREAM orders WITH (kafka_topic='orders') AS SELECT * FROM raw_orders WHERE n > 0;";
     let notices = fixture.execute(script).await.concat();
     assert!(notices.contains("is paused: it would copy the rows of topic orders"), "{notices}");
     expect_rows(&fixture.sql, "SELECT COUNT(*) FROM raw_orders;", json!([[1]])).await;

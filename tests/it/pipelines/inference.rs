@@ -157,10 +157,10 @@ async fn a_stored_statement_keeps_the_columns_that_were_inferred_for_it() {
     fixture.fill("weather", &WEATHER).await;
     let (_, notices) = run(&mut fixture.sql, "CREATE STREAM temps AS SELECT temp, `at` FROM weather").await;
     assert!(notices.contains("Stream weather is created, with the columns inferred"), "{notices}");
-    let before = describe(&mut fixture.sql, "weather").await;
+    let before = run(&mut fixture.sql, "SHOW CREATE STREAM weather").await;
 
     fixture.send("weather", 0, r#"{"temp":2,"new":true}"#).await;
-    assert_eq!(describe(&mut fixture.sql, "weather").await, before);
+    assert_eq!(run(&mut fixture.sql, "SHOW CREATE STREAM weather").await, before);
     // Neither a missing time nor one before 1970 drops a row.
     expect_rows(&fixture.sql, "SELECT temp FROM temps", json!([[1.0], [2.0], [39.0], [40.5]])).await;
     fixture.execute("TERMINATE temps").await;

@@ -31,6 +31,7 @@ mod materialized_views;
 mod migration_faults;
 mod migrations;
 mod optimizer;
+mod ownership;
 mod patterns;
 mod placement;
 mod pull;

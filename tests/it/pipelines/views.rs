@@ -92,6 +92,7 @@ async fn a_view_gets_its_pipeline_when_something_needs_it() {
     let admin = Admin::builder().bootstrap(fixture.broker.bootstrap()).build().await.expect("an admin");
     admin.create_topic(NewTopic::new("adopted")).await.expect("a topic");
     admin.close().await;
+    fixture.execute("CREATE OR REPLACE VIEW adopted AS SELECT a FROM numbers;").await;
     read(&fixture.broker.bootstrap(), "adopted", |records| !records.is_empty()).await;
     let pipelines = fixture.rows("SHOW PIPELINES;").await;
     assert_eq!(pipelines.len(), views.len() + 1, "{pipelines:?}");

@@ -1,6 +1,8 @@
 //! The statements in the metadata, compiled from their texts in the order in which they were
 //! stored.
 
+mod inferred;
+
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -9,7 +11,9 @@ use leat_metadata::Statement;
 use leat_metadata::acl::Operation;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::{self, Action, Aliases, Definition, MATERIALIZED_SETTING};
+use leat_planner::sql::Identifier;
 
+pub use self::inferred::{PRIVATE_QUALIFIER, source_names};
 use super::stored::{self, CompiledText, GRAPH_RULES_VERSION, rules_version};
 use super::{AuthContext, CatalogError, view_topics};
 
@@ -35,6 +39,10 @@ pub struct CatalogEntry {
     is_deferred: bool,
     /// The requesting client may not see the statement.
     is_hidden: bool,
+    /// See [`source_names`].
+    source_names: Arc<[Identifier]>,
+    /// It is an inferred stream that no statement names.
+    is_unused: bool,
 }
 
 /// Is called with each statement before it is compiled.
@@ -76,6 +84,8 @@ impl CatalogEntry {
             compiled,
             is_deferred: false,
             is_hidden: false,
+            source_names: Arc::default(),
+            is_unused: false,
         }
     }
 
@@ -102,7 +112,18 @@ impl CatalogEntry {
         let is_deferred = compiled.is_err() && rules_version(&statement.settings) >= GRAPH_RULES_VERSION;
         let error = plan.as_ref().err().map(CatalogError::to_string);
         let plan = plan.ok().flatten();
-        CatalogEntry { statement, plan, previous_plans, error, compiled, is_deferred, is_hidden: false }
+        let source_names = source_names(&statement).into();
+        CatalogEntry {
+            statement,
+            plan,
+            previous_plans,
+            error,
+            compiled,
+            is_deferred,
+            is_hidden: false,
+            source_names,
+            is_unused: false,
+        }
     }
 
     /// The plan that the statement's text compiles to in this release, or why it does not compile.
@@ -164,13 +185,14 @@ impl Catalog {
             let old = self.entries.get(index).filter(|_| is_prefix).filter(is_same);
             is_prefix = old.is_some();
             let entry = match old {
-                Some(old) => CatalogEntry { statement, is_hidden: false, ..old.clone() },
+                Some(old) => CatalogEntry { statement, is_hidden: false, is_unused: false, ..old.clone() },
                 None => CatalogEntry::compile_isolated(statement, &catalog.definitions, &self.quarantined, observer),
             };
             entry.define(&mut catalog.definitions);
             catalog.entries.push(entry);
         }
         while catalog.compile_deferred(observer) {}
+        catalog.remove_unused_streams();
         catalog
     }
 
@@ -215,7 +237,8 @@ impl Catalog {
         if !auth.is_admin() {
             Arc::make_mut(&mut self).hide_unauthorized(auth);
         }
-        let own = self.entries.iter().filter(|entry| auth.is_creator_of(&entry.statement));
+        let own =
+            self.all_including_hidden().filter(|entry| auth.is_creator_of(&entry.statement) && !entry.is_private());
         let aliases = Aliases::of(own.filter_map(CatalogEntry::definition));
         if aliases != self.definitions.aliases {
             Arc::make_mut(&mut self).definitions.aliases = aliases;
@@ -231,7 +254,7 @@ impl Catalog {
 
     /// Like [`Catalog::find`], but also finds a hidden statement.
     pub(crate) fn entry_named(&self, name: &str) -> Option<&CatalogEntry> {
-        find_by_name(self.entries.iter(), name)
+        find_by_name(self.all_including_hidden(), name)
     }
 
     /// Hides statements about topics that a client may not describe, unless the client created
@@ -274,7 +297,7 @@ impl Catalog {
 
     /// Whether a hidden statement has this name, ignoring case.
     pub fn is_hidden(&self, name: &str) -> bool {
-        self.entries.iter().any(|entry| entry.is_hidden && entry.statement.name.eq_ignore_ascii_case(name))
+        self.all_including_hidden().any(|entry| entry.is_hidden && entry.statement.name.eq_ignore_ascii_case(name))
     }
 
     /// Whether a visible table with exactly this name has a connector.
@@ -284,7 +307,7 @@ impl Catalog {
 
     /// Every statement, hidden or not.
     pub fn all_including_hidden(&self) -> impl Iterator<Item = &CatalogEntry> + Clone {
-        self.entries.iter()
+        self.entries.iter().filter(|entry| !entry.is_unused)
     }
 
     /// Every pipeline that is not hidden.
@@ -294,7 +317,7 @@ impl Catalog {
 
     /// Every statement that is not hidden.
     pub fn visible(&self) -> impl Iterator<Item = &CatalogEntry> + Clone {
-        self.entries.iter().filter(|entry| !entry.is_hidden)
+        self.all_including_hidden().filter(|entry| !entry.is_hidden)
     }
 
     /// Finds a visible statement by the name of the stream, table or pipeline that it defines.
@@ -339,7 +362,11 @@ impl Catalog {
     /// The plan of a pipeline, which may already have been dropped.
     pub fn plan_of(&self, statement: &Statement) -> Result<PhysicalPlan, CatalogError> {
         let generation = statement.generation();
-        stored::plan_of(&generation, || Ok(CompiledText::new(&statement.name, &generation, &self.definitions)?.plan))
+        stored::plan_of(&generation, || {
+            let mut definitions = self.definitions.clone();
+            self.unused_streams().for_each(|stream| stream.define(&mut definitions));
+            Ok(CompiledText::new(&statement.name, &generation, &definitions)?.plan)
+        })
     }
 
     /// The `Action::Create` that gives a view its pipeline.

@@ -26,9 +26,9 @@ use leat_metadata::{Image, Statement};
 use leat_plan::Source;
 use leat_planner::compile::{Action, Definition, FunctionAction, JOINED_SUFFIX};
 
-pub use self::catalog::{Catalog, CatalogEntry, INFERRED_SETTING, ORPHANED_SETTING};
+pub use self::catalog::{Catalog, CatalogEntry, INFERRED_SETTING, ORPHANED_SETTING, PRIVATE_QUALIFIER, source_names};
 pub use self::error::CatalogError;
-pub use self::lineage::{Lineage, cycles};
+pub use self::lineage::{Lineage, cycles, feeds};
 pub use self::stages::StageTasks;
 pub use self::statement::{Denial, authorize_change, authorize_statement, protect_internal_topics};
 pub use self::stored::{

@@ -45,6 +45,15 @@ impl<'a> Lineage<'a> {
     }
 }
 
+/// Whether the records of a topic reach one of `sources`, also through pipelines and their side outputs.
+pub fn feeds(image: &Image, topic: Uuid, sources: Vec<Uuid>) -> bool {
+    if sources.contains(&topic) {
+        return true;
+    }
+    let upstream = Lineage::new(image, |topics| topics.outputs().collect()).upstream(sources);
+    pipelines(image).any(|(number, topics)| upstream.contains(&number) && topics.inputs().any(|id| id == topic))
+}
+
 /// The sets of pipelines in which each feeds all others and itself, also through side outputs.
 pub fn cycles(image: &Image) -> Vec<BTreeSet<u64>> {
     let lineage = Lineage::new(image, |topics| topics.outputs().collect());

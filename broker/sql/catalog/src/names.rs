@@ -51,7 +51,8 @@ fn only_adds_fields(old: &Definition, new: &Definition) -> bool {
         && *old == Definition { columns: old.columns.clone(), ..new.clone() }
 }
 
-pub(crate) fn new_definition(action: &Action) -> Option<&Definition> {
+/// The stream, table or view that a statement creates or replaces.
+pub fn new_definition(action: &Action) -> Option<&Definition> {
     match action {
         Action::Define { definition, already_exists: false, .. }
         | Action::DefineView { definition, already_exists: false, .. }

@@ -49,8 +49,10 @@ pub fn topics_to_delete(image: &Image, catalog: &Catalog, entry: &CatalogEntry) 
         return [Some(topics.output), topics.late, topics.rejected].into_iter().flatten().collect();
     }
     // A topic with the name of a view that has never had a pipeline is somebody else's.
-    let owns_topic = !entry.statement.is_virtual_view() || catalog.definitions.is_orphaned(name);
-    let definition = catalog.definitions.get(name).filter(|_| owns_topic);
+    let definition = catalog.definitions.get(name).filter(|definition| match catalog.definitions.is_orphaned(name) {
+        true => image.topic(&definition.topic).is_none_or(|topic| image.has_results(topic)),
+        false => !entry.statement.is_virtual_view(),
+    });
     let Some(definition) = definition else { return Vec::new() };
     let side_outputs = ["late", "rejected"].map(|suffix| format!("{}-{suffix}", definition.topic));
     let side_outputs =

@@ -27,7 +27,7 @@ pub(super) fn warning(server: &Server, name: &str) -> Option<String> {
 }
 
 /// The record that makes a `CREATE ... AS` start paused, if it would only copy the rows of a topic
-/// back into it. That happens by accident, when its name is that of its source's topic.
+/// back into it.
 pub(super) fn initial_pause(image: &Image, name: &str, plan: &PhysicalPlan) -> Option<Record> {
     let topic = &plan.output().topic;
     let only_copies = plan.graph()?.nodes.iter().all(|node| match &node.kind {

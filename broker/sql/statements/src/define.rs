@@ -66,8 +66,8 @@ pub(super) async fn create_source(
     out.send(Event::Done(format!("{kind} {name} reads topic {}.", definition.topic))).await
 }
 
-/// Defines a view. If its topic exists, consumers may be waiting there, so it gets its pipeline.
-/// So does a view that starts at the latest offsets, whose topic would otherwise miss rows.
+/// Defines a view. If a topic was created for it, consumers may be waiting there, so it gets its
+/// pipeline. So does a view that starts at the latest offsets, whose topic would otherwise miss rows.
 pub(super) async fn create_view(
     pipelines: &Pipelines,
     authorizer: &SqlAuthorizer<'_>,
@@ -87,7 +87,7 @@ pub(super) async fn create_view(
         out.send(Event::Notice(notice)).await?;
     }
     if server.image().topic(name).is_some() && authorizer.can_describe(name) {
-        let notice = match views::materialize(pipelines, name).await {
+        let notice = match views::adopt_topic(pipelines, name).await {
             Ok(()) => format!("Topic {name} exists, so a pipeline writes the rows of the view to it."),
             Err(reason) => format!("Topic {name} exists, but does not get the rows of the view: {reason}."),
         };

@@ -20,6 +20,7 @@ mod failure;
 mod functions;
 mod infer;
 mod migration;
+mod ownership;
 mod pipeline_topics;
 mod placement;
 mod prepare;
@@ -48,6 +49,7 @@ mod start;
 mod statistics;
 mod stored;
 mod system_catalog;
+mod topic_rows;
 mod topics;
 mod unused_topics;
 mod upgrade;
@@ -365,8 +367,10 @@ async fn execute_statements(
         };
         let statement = with_columns.as_ref().unwrap_or(statement);
         let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out, pipelines };
-        if boxed(undeclared.store_for(cx, &catalog, &compiled.action)).await? {
+        let streams = boxed(undeclared.store_for(cx, &catalog, &compiled.action)).await?;
+        if !streams.is_empty() {
             catalog = visible_catalog();
+            streams.iter().for_each(|name| Arc::make_mut(&mut catalog).select_stream(name));
             shadowing::resolve_names(&authorizer, &mut catalog, statement)?;
             statement_settings.extend(catalog.definitions.aliases.settings_for(&statement.text));
             compiled = settings::compile(server, &catalog, statement, &statement_settings, script.until_end)?;
@@ -394,6 +398,10 @@ async fn execute_statements(
         }
         authorizer.authorize(&catalog, &action)?;
         connectors::check(pipelines, &catalog, &action)?;
+        if let Some(definition) = leat_sql_catalog::names::new_definition(&action) {
+            out.send_notices(Vec::from_iter(boxed(ownership::check(pipelines, statement, &action)).await?)).await?;
+            boxed(infer::stored_streams::release_name(pipelines, &definition.name)).await?;
+        }
         out.send_notices(Vec::from_iter(connectors::statement_notice(pipelines, &catalog, &action))).await?;
         out.parameter_changes
             .replace(catalog.definitions.system().map(|it| it.parameter_changes()).unwrap_or_default());

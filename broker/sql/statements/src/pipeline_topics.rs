@@ -199,7 +199,8 @@ impl TopicCreator<'_> {
         } else {
             let cleanup = [("cleanup.policy", if output.is_table { "compact" } else { "delete" })];
             let configs = [&cleanup[..], &inherited].concat();
-            self.get_or_create(new_topic(&output.topic, partitions, replicas, &configs)).await?
+            let request = new_topic(&output.topic, partitions, replicas, &configs);
+            self.get_or_create(NewTopic { created_by: Some(&output.name), ..request }).await?
         };
         // An existing output topic keeps its number of partitions.
         let current = self.server.image();

@@ -3,25 +3,16 @@
 //! Rules versions 1 and 2 place groups by an internal hash, and version 3 by Kafka's partitioner. A
 //! pipeline of version 3 would never overwrite the rows that they left in other partitions.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
 use leat_formats::schema::Schemas;
-use leat_formats::{BATCH_BYTES_MAX, Decoder, RecordInput, encode, encode_unwrapped};
+use leat_formats::{Decoder, RecordInput, encode, encode_unwrapped};
 use leat_plan::{Column, ColumnOrigin, Format, Placement, RecordSchemas, Source, StartPosition};
-use leat_planner::compile::{Definition, NewRecord};
-use leat_protocol::{partitioner, records};
-use leat_sql_runtime::{Pipelines, records_from, tables};
-use leat_storage::GroupId;
+use leat_planner::compile::Definition;
+use leat_protocol::partitioner;
+use leat_sql_runtime::Pipelines;
 
+use super::Failure;
 use super::create::CreateAs;
-use super::{Failure, restart};
-
-/// The keys of misplaced rows are collected up to about this size, and then deleted.
-const PENDING_BYTES_MAX: usize = 16 << 20;
-
-/// The approximate memory of a collected key, apart from its bytes.
-const KEY_OVERHEAD_BYTES: usize = 64;
+use super::topic_rows::{self, Row};
 
 /// The partition to which rules version 3 writes a record's key; `None` if the key of a windowed
 /// table cannot be decoded, or has a schema.
@@ -60,68 +51,27 @@ pub(super) async fn prepare_topic(pipelines: &Pipelines, new: &CreateAs) -> Resu
     let first_source = new.upstream_join.as_ref().unwrap_or(&new.plan).source();
     let is_new_table = output.is_table && !matches!(first_source.start, StartPosition::Savepoint(_));
     let Some(topic) = image.topic(&output.topic).filter(|_| is_new_table) else { return Ok(None) };
-    // Every pipeline leaves a topic for its rejected records. The rows of a topic that only clients
-    // have written, or that another pipeline still writes, are not ours to delete.
+    // The rows of a topic that another pipeline still writes are not ours to delete.
     let deletes = (new.plan.graph().is_some_and(|graph| !graph.is_lowered) || output.placement != Placement::Legacy)
         && topic.partitions.len() > 1
-        && image.topic(&format!("{}-rejected", output.topic)).is_some()
+        && image.has_results(topic)
         && image.pipeline_writing_to(topic.id).is_none();
-    let mut decoder = Decoder::new(&key_source(&new.definition, first_source), &Schemas::default())?;
-    let (mut has_rows, mut has_deleted) = (false, false);
-    for partition in 0..topic.partition_count() {
-        let group = GroupId { topic_id: topic.id, partition };
-        let mut is_misplaced = |key: &[u8]| {
-            let record = RecordInput { key: Some(key), value: None, headers: &[], timestamp: 0, partition, offset: 0 };
-            home_partition(&new.definition, &mut decoder, &record, topic.partitions.len())
-                .is_some_and(|home| home != partition)
-        };
-        let (end_offset, _) = tables::catch_up(server, group).await?;
-        let (mut misplaced, mut pending_bytes, mut offset) = (BTreeMap::new(), 0, 0);
-        while offset < end_offset
-            && (deletes || !has_rows)
-            && let Some((batches, next_offset)) = records_from(server, group, offset).await?
-        {
-            for batch in batches {
-                for record in records::records(&batch, BATCH_BYTES_MAX)? {
-                    let record = record?;
-                    has_rows |= record.value.is_some();
-                    match record.key {
-                        Some(key) if record.value.is_none() => drop(misplaced.remove(&key)),
-                        Some(key) if deletes && is_misplaced(&key) => {
-                            // A copy, so that the batch is freed.
-                            let previous = misplaced.insert(Bytes::copy_from_slice(&key), record.timestamp);
-                            if previous.is_none() {
-                                pending_bytes += key.len() + KEY_OVERHEAD_BYTES;
-                            }
-                        }
-                        _ => {}
-                    }
-                }
-            }
-            offset = next_offset;
-            if pending_bytes > PENDING_BYTES_MAX {
-                has_deleted |= delete(pipelines, group, std::mem::take(&mut misplaced)).await?;
-                pending_bytes = 0;
-            }
-        }
-        has_deleted |= delete(pipelines, group, misplaced).await?;
+    if topic_rows::find(server, topic, |_| true).await?.is_none() {
+        return Ok(None);
     }
-    let deleted = " Those that were not in the partition of their key are deleted.";
-    Ok(has_rows.then(|| {
-        format!(
-            "Topic {} already has rows. Each stays in the table until the pipeline writes its key.{}",
-            output.topic,
-            if has_deleted { deleted } else { "" }
-        )
-    }))
-}
-
-/// Writes tombstones with the timestamps of their rows. Returns whether there were any.
-async fn delete(pipelines: &Pipelines, group: GroupId, rows: BTreeMap<Bytes, i64>) -> Result<bool, Failure> {
-    let tombstone = |(key, at): (Bytes, i64)| NewRecord { key: Some(key.to_vec()), value: None, timestamp: Some(at) };
-    let tombstones: Vec<NewRecord> = rows.into_iter().map(tombstone).collect();
-    restart::write_tombstones(pipelines, group, &tombstones).await?;
-    Ok(!tombstones.is_empty())
+    let mut decoder = Decoder::new(&key_source(&new.definition, first_source), &Schemas::default())?;
+    let misplaced = |row: &Row, partition| {
+        let key = Some(row.key.as_deref().filter(|_| !row.is_tombstone)?);
+        let record = RecordInput { key, value: None, headers: &[], timestamp: 0, partition, offset: 0 };
+        let home = home_partition(&new.definition, &mut decoder, &record, topic.partitions.len())?;
+        (home != partition).then_some(row.timestamp)
+    };
+    let has_deleted = deletes && topic_rows::delete(pipelines, topic, |_| true, misplaced).await?.has_deleted;
+    Ok(Some(format!(
+        "Topic {} already has rows. Each stays in the table until the pipeline writes its key.{}",
+        output.topic,
+        if has_deleted { " Results that were not in the partition of their key are deleted." } else { "" }
+    )))
 }
 
 /// A source of only the key columns of a table.

@@ -1,21 +1,17 @@
 //! `CREATE OR REPLACE ... START FROM`: the rows that the replaced pipeline has left in its table.
 
 use leat_config::topic::TopicConfig;
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL};
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Statement, Topic};
 use leat_node::server::Server;
 use leat_plan::{PhysicalPlan, StartPosition, TombstonePolicy};
-use leat_planner::compile::NewRecord;
 use leat_protocol::records::BatchHeader;
-use leat_sql_runtime::query::{KeyRange, TableScan};
 use leat_sql_runtime::{CatalogEntry, Pipelines, records_from, tables};
 use leat_storage::GroupId;
 
 use super::create::CreateAs;
+use super::topic_rows::{self, Row};
 use super::topics::require;
-use super::{Failure, progress, values};
-
-/// The maximum number of tombstones in one batch.
-const TOMBSTONES_PER_BATCH: usize = 1_000;
+use super::{Failure, progress};
 
 /// Whether the rows of `old` are to be deleted: no new row could overwrite them, or the new pipeline
 /// computes every row that belongs in the table. Any others may be the only copy of old results.
@@ -37,7 +33,7 @@ pub(super) async fn replaces_all_rows(
             && reads_all_history(server, new.upstream_join.as_ref().unwrap_or(&new.plan)).await?))
 }
 
-/// Checks that the topic of a materialized view will have only its rows.
+/// Checks that the topic of a materialized view will have only its rows, and that nobody loses any.
 pub(super) async fn check_starts_empty(
     pipelines: &Pipelines,
     old: Option<&CatalogEntry>,
@@ -48,13 +44,19 @@ pub(super) async fn check_starts_empty(
     if let Some(old) = old
         && replaces_all_rows(pipelines, old, new).await?
     {
+        let is_foreign = |row: &Row| !row.writer.is_some_and(|it| is_own_writer(&image, topic, &old.statement, it));
+        if old.definition().is_some_and(|old| new.definition.recreates_topic_of(old))
+            && topic_rows::find(server, topic, is_foreign).await?.is_some()
+        {
+            let message = format!(
+                "other columns or formats need a new topic, but topic {name} has rows that others wrote: choose \
+                 another with WITH (kafka_topic='...'), or delete them with DROP MATERIALIZED VIEW"
+            );
+            return Err(Failure::new(ErrorKind::Conflict, message));
+        }
         return Ok(());
     }
-    let mut is_in_use = image.pipeline_writing_to(topic.id).is_some();
-    for partition in 0..topic.partition_count() {
-        is_in_use |= tables::catch_up(server, GroupId { topic_id: topic.id, partition }).await?.0 > 0;
-    }
-    if !is_in_use {
+    if image.pipeline_writing_to(topic.id).is_none() && !topic_rows::was_written(server, topic).await? {
         return Ok(());
     }
     let message = format!(
@@ -90,23 +92,21 @@ pub(super) async fn reads_all_history(server: &Server, plan: &PhysicalPlan) -> R
     Ok(true)
 }
 
-/// Deletes all rows. With the timestamp 0, a tombstone hides no new row in another partition.
-pub(super) async fn clear_table(pipelines: &Pipelines, topic: &str) -> Result<(), Failure> {
-    let image = pipelines.server.image();
-    let topic = require(&image, topic)?;
-    let (mut scan, account) = (TableScan::open(pipelines, topic).await?, pipelines.memory.query());
-    while let Some((partition, records, _reservation)) = scan.next_page(&account, &mut KeyRange::default()).await? {
-        let tombstones: Vec<NewRecord> = (records.into_iter().filter(|row| row.value.is_some() || row.timestamp > 0))
-            .map(|row| NewRecord { key: Some(row.key), value: None, timestamp: Some(0) })
-            .collect();
-        write_tombstones(pipelines, GroupId { topic_id: topic.id, partition }, &tombstones).await?;
-    }
-    Ok(())
+/// Whether the pipeline with the number `writer` has computed the table that `old` defines. An ended
+/// pipeline leaves no name, so it counts only if the table has created the topic.
+fn is_own_writer(image: &Image, topic: &Topic, old: &Statement, writer: u64) -> bool {
+    let has_ended = || image.statements().all(|it| it.number != writer && !it.lineage.contains(&writer));
+    writer == old.number
+        || old.lineage.contains(&writer)
+        || (writer < old.compile_order && topic.created_by.as_ref() == Some(&old.name) && has_ended())
 }
 
-pub(super) async fn write_tombstones(pipelines: &Pipelines, group: GroupId, all: &[NewRecord]) -> Result<(), Failure> {
-    for records in all.chunks(TOMBSTONES_PER_BATCH) {
-        values::write(pipelines, group, records).await?;
-    }
-    Ok(())
+/// Deletes the rows of a replaced pipeline. Returns whether others have written rows, which stay.
+pub(super) async fn clear_table(pipelines: &Pipelines, old: &Statement, topic: &str) -> Result<bool, Failure> {
+    let image = pipelines.server.image();
+    let topic = require(&image, topic)?;
+    let is_own = |writer| is_own_writer(&image, topic, old, writer);
+    // With the timestamp 0, a tombstone hides no new row in another partition.
+    let select = |row: &Row, _| (!row.is_tombstone || row.timestamp > 0).then_some(0);
+    Ok(topic_rows::delete(pipelines, topic, is_own, select).await?.has_foreign_rows)
 }

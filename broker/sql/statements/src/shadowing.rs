@@ -15,6 +15,7 @@ use leat_sql_runtime::Catalog;
 use super::Failure;
 use super::authorization::SqlAuthorizer;
 use super::define::kind_name;
+use super::infer::stored_streams;
 
 /// Changes the catalog so that the names of a statement mean what its client expects, or fails if they
 /// cannot. Returns a notice for each name that means something else to another user involved.
@@ -23,6 +24,7 @@ pub(super) fn resolve_names(
     catalog: &mut Arc<Catalog>,
     statement: &Statement,
 ) -> Result<Vec<String>, Failure> {
+    stored_streams::select(authorizer, catalog, statement);
     let (names, target) = match &statement.kind {
         // These reach an ignored definition, so that it can be removed. With a schema, an alias does not hide it.
         StatementKind::ShowCreate { name, .. } | StatementKind::Drop { name, .. } => {

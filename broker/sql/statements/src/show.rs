@@ -228,7 +228,10 @@ async fn send_definitions(
             };
             let virtual_view = statement_of(catalog, definition).filter(|statement| statement.is_virtual_view());
             // The other lists name the topic that a consumer of the view would get.
-            let has_topic = target != Show::Views || virtual_view.is_none() || image.topic(&definition.topic).is_some();
+            let has_topic = target != Show::Views
+                || virtual_view.is_none()
+                || (catalog.definitions.is_orphaned(&definition.name)
+                    && image.topic(&definition.topic).is_some_and(|it| image.has_results(it)));
             let (topic, has_pipeline) =
                 (has_topic.then_some(&definition.topic), definition.materialized && virtual_view.is_none());
             let mut row = vec![json!(definition.name), json!(topic), json!(format), json!(has_pipeline)];

@@ -86,7 +86,12 @@ pub(super) async fn add_to(
 /// The definitions that the client can name, each with the name that the client uses.
 fn listed_definitions<'a>(cx: Context<'_>, catalog: &'a Catalog, statement: &Statement) -> Vec<Cow<'a, Definition>> {
     let aliases = &catalog.definitions.aliases;
+    let inferred = BTreeSet::from_iter(catalog.inferred_streams().map(|entry| &entry.statement.name));
     let listed = |it: &'a Definition| {
+        // Queries infer its topic again.
+        if inferred.contains(&it.name) {
+            return None;
+        }
         if aliases.contains(it) {
             return Some(Cow::Owned(Definition { name: it.declared_name().to_owned(), ..it.clone() }));
         }

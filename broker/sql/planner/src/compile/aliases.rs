@@ -22,7 +22,13 @@ impl Aliases {
         Aliases(definitions.into_iter().filter_map(entry).collect())
     }
 
-    pub(super) fn from_settings(settings: &BTreeMap<String, String>) -> Aliases {
+    /// Adds the alias of a definition, if it has one.
+    pub fn add(&mut self, definition: &Definition) {
+        self.0.extend(Aliases::of([definition]).0);
+    }
+
+    /// The aliases that a statement is stored with.
+    pub fn from_settings(settings: &BTreeMap<String, String>) -> Aliases {
         let entry =
             |(name, user): (&String, &String)| Some((name.strip_prefix(ALIAS_PREFIX)?.to_owned(), user.clone()));
         Aliases(settings.iter().filter_map(entry).collect())

@@ -14,6 +14,7 @@ mod hidden_topics;
 mod names;
 mod registered;
 mod sample;
+pub(super) mod stored_streams;
 mod undeclared;
 mod usage;
 

@@ -7,19 +7,19 @@ use leat_config::Overrides;
 use leat_formats::infer::ValueSchema;
 use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, QUALIFIED_NAMES_LEVEL, SQL_SEMANTICS_V3_LEVEL};
 use leat_planner::compile::{
-    ALIAS_PREFIX, Action, Definition, FUNCTION_PREFIX, RULES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin,
+    ALIAS_PREFIX, Action, Aliases, Definition, FUNCTION_PREFIX, RULES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin,
 };
 use leat_planner::sql::{self, Identifier, Statement, StatementKind};
 use leat_sql_catalog::names::needs_qualified_name;
-use leat_sql_catalog::{CatalogError, INFERRED_SETTING};
-use leat_sql_runtime::Catalog;
+use leat_sql_catalog::{CatalogError, INFERRED_SETTING, PRIVATE_QUALIFIER};
+use leat_sql_runtime::{Catalog, CatalogEntry};
 use leat_values::SqlState;
 use serde_json::json;
 
 use super::declaration::{self, Declaration, VALUE_COLUMN};
 use super::sample::Extent;
 use super::usage::{InferredSchema, Usage};
-use super::{Context, names, registered};
+use super::{Context, names, registered, stored_streams};
 use crate::stored::{self, StoredStatement};
 use crate::{Event, EventSender, Failure, ScriptError, settings, shadowing};
 
@@ -50,14 +50,22 @@ impl UndeclaredTopics {
         for topic in undeclared_topics(cx, catalog, statement)? {
             streams.extend(InferredStream::new(cx, &topic, &Usage::of(statement)).await?);
         }
+        for stored in stored_streams::to_infer_again(cx, catalog, statement) {
+            // The stored columns are better than none.
+            let stream = match InferredStream::new(cx, &stored.topic, &Usage::of(statement)).await {
+                Err(ScriptError::Failed(_)) => None,
+                stream => stream?.filter(|stream| stream.origin().is_some()),
+            };
+            streams.extend(stream.map(|stream| stream.named_like(&stored)));
+        }
         for stream in &streams {
             Arc::make_mut(catalog).definitions.put(stream.definition.clone());
         }
         if streams.iter().any(|stream| !stream.extent.is_whole) && names_unknown_column(cx, catalog, statement) {
             for stream in streams.iter_mut().filter(|stream| !stream.extent.is_whole) {
                 if let Some(scanned) = InferredStream::new(cx, &stream.definition.topic, &Usage::UnknownColumn).await? {
-                    Arc::make_mut(catalog).definitions.put(scanned.definition.clone());
-                    *stream = scanned;
+                    *stream = scanned.named_like(&stream.definition);
+                    Arc::make_mut(catalog).definitions.put(stream.definition.clone());
                 }
             }
         }
@@ -75,13 +83,13 @@ impl UndeclaredTopics {
     }
 
     /// Stores the streams if the statement is stored, because that is compiled again at every start.
-    /// Returns whether the catalog has changed.
+    /// Returns their names.
     pub(crate) async fn store_for(
         &self,
         cx: Context<'_>,
         catalog: &Catalog,
         action: &Action,
-    ) -> Result<bool, ScriptError> {
+    ) -> Result<Vec<String>, ScriptError> {
         let is_stored = matches!(
             action,
             Action::Create { already_exists: false, .. }
@@ -89,7 +97,7 @@ impl UndeclaredTopics {
                 | Action::Insert { .. }
         );
         if !is_stored || self.0.is_empty() {
-            return Ok(false);
+            return Ok(Vec::new());
         }
         cx.authorizer.check(catalog, action)?;
         if let Some(InferredStream { definition, .. }) = self.0.iter().find(|stream| stream.origin().is_none()) {
@@ -99,10 +107,15 @@ impl UndeclaredTopics {
             );
             return Err(Failure::new(ErrorKind::Invalid, message).into());
         }
+        let mut names = Vec::new();
         for stream in &self.0 {
-            stream.store(cx, catalog).await?;
+            let same = catalog.visible().find(|entry| stream.can_share(entry));
+            names.push(match same {
+                Some(entry) => entry.statement.name.clone(),
+                None => stream.store(cx, catalog).await?,
+            });
         }
-        Ok(true)
+        Ok(names)
     }
 
     /// Says where the columns of `DESCRIBE` or `SHOW CREATE` come from. Returns whether that has
@@ -170,19 +183,36 @@ impl InferredStream {
         }))
     }
 
-    async fn store(&self, cx: Context<'_>, catalog: &Catalog) -> Result<(), ScriptError> {
+    /// Lets it take the place of another stream of its topic, in the catalog of one statement.
+    fn named_like(mut self, other: &Definition) -> InferredStream {
+        (self.definition.name, self.definition.alias) = (other.name.clone(), other.alias.clone());
+        self
+    }
+
+    fn can_share(&self, stored: &CatalogEntry) -> bool {
+        let has_name = stored.is_inferred() && stored.statement.name == self.definition.name;
+        (has_name || stored.is_private()) && stored.statement.text == self.text
+    }
+
+    /// Returns the name that it is stored under.
+    async fn store(&self, cx: Context<'_>, catalog: &Catalog) -> Result<String, ScriptError> {
         let define = |definition| Action::Define { definition, already_exists: false, replaces: false };
-        let (mut definition, mut settings) = (self.definition.clone(), stream_settings(cx));
-        let is_taken = catalog.is_hidden(&definition.name);
+        let (topic, mut settings) = (&self.definition.topic, stream_settings(cx));
+        let mut definition = Definition { name: topic.clone(), alias: None, ..self.definition.clone() };
+        let is_taken = catalog.is_hidden(topic);
         if is_taken && cx.server().image().level() < QUALIFIED_NAMES_LEVEL {
             return Err(CatalogError::NameInUse { name: definition.name }.into());
         }
         let shared = define(definition.clone());
-        if is_taken || cx.authorizer.with_auth_context(|auth| needs_qualified_name(auth, catalog, &shared).is_some()) {
+        if catalog.inferred_entry(&self.definition).is_some() {
+            let is_free = |name: String| catalog.find(&name).is_err() && !catalog.is_hidden(&name);
+            let mut qualifiers = (2_u64..).map(|number| format!("{PRIVATE_QUALIFIER}{number}"));
+            definition.qualify(&qualifiers.find(|it| is_free(format!("{topic}@{it}"))).unwrap_or_default());
+            settings.extend(Aliases::of([&definition]).settings_for(topic));
+        } else if is_taken
+            || cx.authorizer.with_auth_context(|auth| needs_qualified_name(auth, catalog, &shared).is_some())
+        {
             settings.extend(shadowing::qualify(cx.authorizer, &mut definition));
-            let notice =
-                format!("For you, {} means {} until you drop that.", definition.declared_name(), definition.name);
-            cx.out.send(Event::Notice(notice)).await?;
         }
         let name = &definition.name.clone();
         cx.authorizer.authorize(catalog, &define(definition))?;
@@ -198,9 +228,12 @@ impl InferredStream {
             flush_rows: cx.server().config().leat_pipeline_flush_rows,
             owner: owner.as_ref(),
         };
-        match stored::store(cx.server(), vec![stored.record(name)]).await {
+        // In one commit, because a concurrent statement may be about to use the removed stream.
+        let mut records = stored_streams::removals(cx.pipelines, |other| other == name);
+        records.push(stored::with_limits(server, stored.record(name))?);
+        match stored::commit_all(server, records).await {
             // The statement is compiled again, with the stream that a concurrent one has stored.
-            Err(failure) if failure.kind() == ErrorKind::AlreadyExists => return Ok(()),
+            Err(failure) if failure.kind() == ErrorKind::AlreadyExists => return Ok(name.clone()),
             stored => stored?,
         }
         let notice = format!(
@@ -209,7 +242,8 @@ impl InferredStream {
             self.origin().unwrap_or_default(),
             widening_hint(name)
         );
-        cx.out.send(Event::Notice(notice)).await
+        cx.out.send(Event::Notice(notice)).await?;
+        Ok(name.clone())
     }
 }
 
@@ -226,7 +260,7 @@ pub(crate) async fn definition_of(cx: Context<'_>, topic: &str) -> Result<Option
 /// Says how to change a type of a stored stream.
 pub(crate) fn widening_hint(stream: &str) -> String {
     format!(
-        "To widen a type, edit the statement that SHOW CREATE STREAM {} prints, drop the stream and its readers, and \
+        "To widen a type, edit the statement that SHOW CREATE STREAM {} prints, drop the stream's readers, run it, and \
          create them again.",
         sql::quote_identifier(stream)
     )

@@ -187,7 +187,7 @@ impl Plan {
         let audit = audit_entry(&action).map(|(kind, names)| (kind, names.into_iter().map(str::to_owned).collect()))?;
         let Action::Pull(pull) = action else { return None };
         // The columns of an undeclared topic change with its records.
-        all.definitions.get(&pull.table.name)?;
+        all.definitions.get(&pull.table.name).filter(|it| all.inferred_entry(it).is_none())?;
         let (columns, wait) = (Columns::from(pull.encoder().columns), Duration::from_millis(session.wait_ms()));
         if !rows::are_alike(statement.columns()?, &columns) {
             return None;

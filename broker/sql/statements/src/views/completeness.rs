@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use leat_metadata::{Statement, VIEW_SETTING};
+use leat_metadata::{OWNERSHIP_LEVEL, Statement, VIEW_SETTING};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
 use leat_sql_runtime::Pipelines;
 
-use super::ADOPTION_DELAY;
-use crate::read_your_writes;
+use super::RECOVERY_DELAY;
+use crate::{ownership, read_your_writes};
 
 /// How long after its pipeline's creation a topic is withheld at most.
 const FILL_TIMEOUT: Duration = Duration::from_secs(600);
@@ -55,7 +55,7 @@ pub(super) async fn track(pipelines: &Pipelines) {
         tokio::select! {
             Some(key) = fills.next() => finished.extend([key]),
             changed = metadata_changes.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(ADOPTION_DELAY / 10), if started.len() < current.len() => {}
+            () = tokio::time::sleep(RECOVERY_DELAY / 10), if started.len() < current.len() => {}
         }
     }
 }
@@ -67,8 +67,14 @@ fn fill_timeout(view: &Statement) -> Option<Duration> {
 
 async fn wait_until_filled(pipelines: &Pipelines, view: &Statement) {
     if view.topics.is_none() {
-        // The topic is created just before its pipeline.
-        return tokio::time::sleep(if super::is_terminated(view) { Duration::ZERO } else { ADOPTION_DELAY * 2 }).await;
+        let image = pipelines.server.image();
+        let may_be_own = image.level() < OWNERSHIP_LEVEL
+            || image.topic(&view.name).is_some_and(|it| ownership::is_created_by_namesake(it));
+        // A view creates its topic just before its pipeline.
+        if may_be_own && !super::is_terminated(view) {
+            tokio::time::sleep(RECOVERY_DELAY * 2).await;
+        }
+        return;
     }
     let Some(timeout) = fill_timeout(view) else { return };
     let mut metadata_changes = pipelines.server.applied();

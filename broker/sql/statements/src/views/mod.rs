@@ -15,9 +15,10 @@ use leat_authorizer::is_reserved_for_view;
 use leat_config::Overrides;
 use leat_metadata::{ErrorKind, Image, Statement, VIEW_SETTING};
 use leat_node::views::ViewRequest;
-use leat_plan::{PhysicalPlan, StartPosition};
+use leat_plan::{Source, StartPosition};
 use leat_planner::compile::{Action, MATERIALIZED_SETTING, schema_needs};
 use leat_planner::sql::{self, AssertTarget, StatementKind};
+use leat_protocol::Uuid;
 use leat_sql_catalog::query_topics;
 use leat_sql_runtime::{Catalog, ORPHANED_SETTING, PLANNER_STACK_BYTES, Pipelines};
 use tokio::sync::mpsc;
@@ -26,14 +27,14 @@ pub(super) use self::completeness::wait_for_topics;
 use super::authorization::authorize_as;
 use super::create::{CreateAs, NewPipeline};
 use super::stored::StoredStatement;
-use super::{Failure, boxed, counts, migration, progress, readers, schemas, statistics, unused_topics};
+use super::{Failure, boxed, counts, migration, ownership, progress, readers, schemas, statistics, unused_topics};
 
 /// After a failure, a view is not tried again for this long, unless the metadata changes. Clients
 /// poll for missing topics.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a view's topic may exist without its pipeline: another broker may be creating that.
-const ADOPTION_DELAY: Duration = Duration::from_secs(2);
+const RECOVERY_DELAY: Duration = Duration::from_secs(2);
 
 /// Makes a view's statement compile to its pipeline.
 pub(super) fn mark_materialized(settings: &mut Overrides) {
@@ -91,8 +92,8 @@ pub(super) async fn materialize_for(
     };
     let pipeline =
         pipeline.filter(|entry| entry.statement.is_virtual_view()).map(|entry| entry.statement.name.as_str());
-    let views: Vec<&str> =
-        topics.into_iter().filter(|name| image.is_missing_view_topic(name)).chain(pipeline).collect();
+    let missing = topics.into_iter().filter(|name| image.is_missing_view_topic(name));
+    let views: Vec<&str> = missing.chain(pipeline).chain(scanned_views(catalog, action)).collect();
     if read_only && let Some(name) = views.first() {
         let message = format!(
             "the request is read-only, and this statement would start a pipeline for the view {name}: run it once \
@@ -108,6 +109,20 @@ pub(super) async fn materialize_for(
     Ok(!views.is_empty())
 }
 
+/// The views without a pipeline that a statement reads from their topics, instead of inlining them.
+/// An existing topic of such a name has other rows.
+fn scanned_views<'a>(catalog: &Catalog, action: &'a Action) -> Vec<&'a str> {
+    let sources: Vec<&Source> = match action {
+        Action::Create { plan, already_exists: false, .. } | Action::Insert { plan, .. } => plan.sources().collect(),
+        Action::Push { plan, .. } => plan.sources().collect(),
+        Action::Query(query) => query.graph.sources().collect(),
+        _ => Vec::new(),
+    };
+    let views =
+        || catalog.visible().map(|entry| &entry.statement).filter(|it| it.is_virtual_view() && !is_terminated(it));
+    sources.into_iter().map(|source| source.name.as_str()).filter(|name| views().any(|it| it.name == *name)).collect()
+}
+
 /// The view of `catalog` that a missing side output would belong to; for any other topic, that topic.
 fn output_topic<'a>(image: &Image, catalog: &Catalog, topic: &'a str) -> &'a str {
     let is_missing = image.topic(topic).is_none() && !image.is_missing_view_topic(topic);
@@ -117,6 +132,18 @@ fn output_topic<'a>(image: &Image, catalog: &Catalog, topic: &'a str) -> &'a str
 
 /// Creates the pipeline of a view, unless it has one.
 pub(super) async fn materialize(pipelines: &Pipelines, name: &str) -> Result<(), Failure> {
+    materialize_into(pipelines, name, None).await
+}
+
+/// Creates the pipeline of a new view whose topic exists, if that was created for it.
+pub(super) async fn adopt_topic(pipelines: &Pipelines, name: &str) -> Result<(), Failure> {
+    let image = pipelines.server.image();
+    let topic = crate::topics::require(&image, name)?;
+    ownership::check_available_to_view(pipelines, topic).await?;
+    materialize_into(pipelines, name, Some(topic.id)).await
+}
+
+async fn materialize_into(pipelines: &Pipelines, name: &str, adopted: Option<Uuid>) -> Result<(), Failure> {
     let server = &pipelines.server;
     let _guard = server.view_requests.creation_lock.lock().await;
     let image = server.image();
@@ -127,7 +154,7 @@ pub(super) async fn materialize(pipelines: &Pipelines, name: &str) -> Result<(),
             "its pipeline was terminated; CREATE OR REPLACE VIEW starts a new one",
         ));
     }
-    let result = create_pipeline(pipelines, &pipelines.catalog(&image), view).await;
+    let result = create_pipeline(pipelines, &pipelines.catalog(&image), view, adopted).await;
     // Another broker may have been faster.
     if server.image().statement(name).is_some_and(|view| view.topics.is_some()) { Ok(()) } else { result }
 }
@@ -147,10 +174,16 @@ pub(super) async fn replace_by_pipeline(pipelines: &Pipelines, view: &Statement)
         return Ok(());
     }
     readers::check_unused(pipelines, view)?;
-    create_pipeline(pipelines, &pipelines.catalog(&image), view).await
+    create_pipeline(pipelines, &pipelines.catalog(&image), view, None).await
 }
 
-async fn create_pipeline(pipelines: &Pipelines, catalog: &Catalog, view: &Statement) -> Result<(), Failure> {
+/// Writes to no existing topic, except one that the view has created, or the `adopted` one.
+async fn create_pipeline(
+    pipelines: &Pipelines,
+    catalog: &Catalog,
+    view: &Statement,
+    adopted: Option<Uuid>,
+) -> Result<(), Failure> {
     let server = &pipelines.server;
     // The view may be older than the feature level, but its pipeline is new.
     let mut view = view.clone();
@@ -160,6 +193,11 @@ async fn create_pipeline(pipelines: &Pipelines, catalog: &Catalog, view: &Statem
     // A statement that was stored without an authorizer has no creator, and is unrestricted.
     let creator = view.creator.as_ref().map_or_else(Caller::internal, |it| Caller::new(&it.principal, it.host));
     authorize_as(server, &creator, catalog, &action)?;
+    let image = server.image();
+    if image.topic(&view.name).is_some_and(|it| adopted != Some(it.id) && !ownership::is_created_by_namesake(it)) {
+        return Err(ownership::foreign_topic(&view.name));
+    }
+    ownership::check_acyclic(&image, &action)?;
     let (needs, mut settings) = (schema_needs(&action), view.settings.clone());
     crate::reader_schemas::choose(server, catalog, &mut action, &mut settings);
     if !needs.is_empty() {
@@ -173,9 +211,6 @@ async fn create_pipeline(pipelines: &Pipelines, catalog: &Catalog, view: &Statem
         action = sampled.view_pipeline(&Statement { settings: settings.clone(), ..view.clone() })?;
     }
     let create_as = CreateAs::of(action).ok_or_else(|| Failure::new(ErrorKind::Internal, "it has no plan"))?;
-    if reads_own_output(&create_as.plan) {
-        return Err(Failure::new(ErrorKind::Conflict, format!("it reads topic '{}' itself", view.name)));
-    }
     if settings.contains_key(VIEW_SETTING) {
         mark_materialized(&mut settings);
     }
@@ -193,10 +228,6 @@ pub(super) fn starts_at_latest(pipelines: &Pipelines, name: &str) -> bool {
     progress::starts_at_latest(&create_as.plan)
 }
 
-fn reads_own_output(plan: &PhysicalPlan) -> bool {
-    plan.sources().any(|source| source.topic == plan.output().topic)
-}
-
 /// Starts the thread that creates the pipelines of views for Kafka clients, and finishes
 /// interrupted migrations. It exits when the broker stops.
 pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
@@ -210,7 +241,7 @@ pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
                 () = completeness::track(&pipelines) => {}
                 () = migration::recover(&pipelines) => {}
                 () = unused_topics::delete_periodically(&pipelines) => {}
-                () = adopt_topics(&pipelines) => {}
+                () = recover(&pipelines) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });
@@ -231,13 +262,15 @@ async fn serve_requests(pipelines: &Pipelines, mut requests: mpsc::Receiver<View
     }
 }
 
-/// On the metadata leader, creates the pipeline of each view whose topic exists without it: a client
-/// has created the topic, or a broker stopped while it created the pipeline.
-async fn adopt_topics(pipelines: &Pipelines) {
+/// On the metadata leader, creates the pipeline of each view that has created its topic, if a broker
+/// stopped between the two steps.
+async fn recover(pipelines: &Pipelines) {
     let server = &pipelines.server;
     let candidates = |image: &Image| -> Vec<_> {
         let views = image.statements().filter(|statement| statement.is_virtual_view() && !is_terminated(statement));
-        views.filter_map(|view| Some((view.name.clone(), view.number, image.topic(&view.name)?.id))).collect()
+        let own_topic =
+            |name: &str| image.topic(name).filter(|it| ownership::is_created_by_namesake(it)).map(|it| it.id);
+        views.filter_map(|view| Some((view.name.clone(), view.number, own_topic(&view.name)?))).collect()
     };
     let (mut metadata_changes, mut attempted) = (server.applied(), Vec::new());
     loop {
@@ -250,7 +283,7 @@ async fn adopt_topics(pipelines: &Pipelines) {
             }
             continue;
         }
-        tokio::time::sleep(ADOPTION_DELAY).await;
+        tokio::time::sleep(RECOVERY_DELAY).await;
         let remaining = candidates(&server.image());
         for view in found.into_iter().filter(|view| remaining.contains(view)) {
             if server.metadata.is_local_leader() && !attempted.contains(&view) {

@@ -1,0 +1,94 @@
+//! Which statements use a stream that was inferred and stored earlier. All others infer its topic
+//! again, so that nobody's view or pipeline decides the columns for them.
+
+use std::sync::Arc;
+
+use leat_metadata::acl::Operation;
+use leat_metadata::record::StatementDropped;
+use leat_metadata::{Kind, QUALIFIED_NAMES_LEVEL, Record};
+use leat_planner::compile::Definition;
+use leat_planner::sql::{Identifier, Statement, StatementKind};
+use leat_sql_catalog::source_names;
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
+
+use super::Context;
+use crate::authorization::SqlAuthorizer;
+use crate::{Failure, settings, stored};
+
+/// Makes the names in a statement mean the stored streams that it needs: those of the statement that
+/// it continues, and an unused one that it drops or advances.
+pub(crate) fn select(authorizer: &SqlAuthorizer<'_>, catalog: &mut Arc<Catalog>, statement: &Statement) {
+    let streams = match &statement.kind {
+        StatementKind::Drop { name, .. } | StatementKind::Advance { stream: name, .. } => {
+            Vec::from_iter(unused_stream(authorizer, catalog, name))
+        }
+        _ => inherited_streams(authorizer, catalog, statement),
+    };
+    for stream in streams {
+        Arc::make_mut(catalog).select_stream(&stream);
+    }
+}
+
+/// The unused stream that an undefined name meant for the client, if the client may change it.
+fn unused_stream(authorizer: &SqlAuthorizer<'_>, catalog: &Catalog, name: &Identifier) -> Option<String> {
+    let is_meant = |entry: &&CatalogEntry| {
+        let Some(stream) = entry.definition().filter(|it| name.matches(it.declared_name())) else { return false };
+        authorizer.with_auth_context(|auth| {
+            let can_alter = || auth.is_admin() || auth.require(Operation::Alter, &stream.topic).is_ok();
+            !entry.is_private() && (auth.is_creator_of(&entry.statement) || (stream.alias.is_none() && can_alter()))
+        })
+    };
+    let unused = catalog.unused_streams().find(is_meant).filter(|_| catalog.definitions.find(name).is_none());
+    unused.map(|entry| entry.statement.name.clone())
+}
+
+/// The streams of the statement that this one continues. Its state or its readers need their types.
+fn inherited_streams(authorizer: &SqlAuthorizer<'_>, catalog: &Catalog, statement: &Statement) -> Vec<String> {
+    let old = settings::predecessor(authorizer.server, catalog, &statement.kind);
+    let Some(old) = old.filter(|old| old.topics.is_some() || catalog.is_named(&old.name)) else { return Vec::new() };
+    let (old_names, mut names) = (source_names(&old), statement.kind.source_names());
+    names.retain(|name| catalog.definitions.find(name).is_none_or(|it| catalog.inferred_entry(it).is_some()));
+    let is_inherited = |stream: &&Definition| {
+        old_names.iter().any(|it| it.matches(&stream.name)) && names.iter().any(|it| it.matches(stream.declared_name()))
+    };
+    let streams = catalog.inferred_streams().filter_map(CatalogEntry::definition);
+    streams.filter(is_inherited).map(|stream| stream.name.clone()).collect()
+}
+
+/// The stored streams whose topics a statement names, and infers again.
+pub(super) fn to_infer_again(cx: Context<'_>, catalog: &Catalog, statement: &Statement) -> Vec<Definition> {
+    let applies = match statement.without_explain().kind {
+        StatementKind::ShowCreate { .. } => false,
+        StatementKind::CreateAs(_) | StatementKind::InsertSelect { .. } => {
+            cx.server().image().level() >= QUALIFIED_NAMES_LEVEL
+        }
+        _ => true,
+    };
+    let (inherited, mut streams) = (inherited_streams(cx.authorizer, catalog, statement), Vec::new());
+    for name in statement.kind.source_names().into_iter().filter(|_| applies && cx.can_infer()) {
+        if let Some(stream) = catalog.definitions.find(name).filter(|it| name.matches(&it.topic))
+            && catalog.inferred_entry(stream).is_some()
+            && cx.authorizer.can_read(&stream.topic)
+            && !inherited.contains(&stream.name)
+            && !streams.contains(stream)
+        {
+            streams.push(stream.clone());
+        }
+    }
+    streams
+}
+
+/// The records that remove the unused streams whose names match, so that a new definition can have one.
+pub(super) fn removals(pipelines: &Pipelines, matches: impl Fn(&str) -> bool) -> Vec<Record> {
+    let catalog = pipelines.catalog(&pipelines.server.image());
+    let streams = catalog.unused_streams().map(|entry| &entry.statement).filter(|it| matches(&it.name));
+    streams
+        .map(|it| Kind::StatementDropped(StatementDropped { name: it.name.clone(), number: it.number }).into())
+        .collect()
+}
+
+/// Commits the [`removals`] for all spellings of a name.
+pub(crate) async fn release_name(pipelines: &Pipelines, name: &str) -> Result<(), Failure> {
+    let records = removals(pipelines, |other| other.eq_ignore_ascii_case(name));
+    if records.is_empty() { Ok(()) } else { stored::commit_all(&pipelines.server, records).await }
+}

@@ -1,0 +1,95 @@
+//! Decides whether a definition may write an existing topic that merely has its name. A statement
+//! that sets `kafka_topic` has chosen its topic, and is not checked.
+
+use leat_metadata::{ErrorKind, Image, Topic};
+use leat_planner::compile::Action;
+use leat_planner::sql::{Statement, StatementKind};
+use leat_sql_catalog::feeds;
+use leat_sql_runtime::Pipelines;
+
+use super::{Failure, topic_rows};
+
+/// Checks the topic of a `CREATE ... AS` that starts a pipeline. Returns a warning if it is shared.
+pub(super) async fn check(
+    pipelines: &Pipelines,
+    statement: &Statement,
+    action: &Action,
+) -> Result<Option<String>, Failure> {
+    let (StatementKind::CreateAs(create), Action::Create { definition, already_exists: false, .. }) =
+        (&statement.kind, action)
+    else {
+        return Ok(None);
+    };
+    let (image, name) = (pipelines.server.image(), &definition.name);
+    let is_explicit = create.settings.iter().any(|option| option.name == "kafka_topic" || option.name == "topic");
+    let current_output = image.statement(name).and_then(|old| Some(old.topics.as_ref()?.output));
+    let Some(topic) = image.topic(&definition.topic).filter(|it| !is_explicit && current_output != Some(it.id)) else {
+        return Ok(None);
+    };
+    check_acyclic(&image, action)?;
+    if create.is_view {
+        return check_available_to_view(pipelines, topic).await.map(|()| None);
+    }
+    // A materialized view refuses any records.
+    let is_shared = !definition.is_materialized_view && has_foreign_records(pipelines, topic).await.unwrap_or(false);
+    Ok(is_shared.then(|| {
+        format!(
+            "Warning: others have written topic {name}, and it now also gets the results of {name}. If that is not \
+             intended, drop {name} without DELETE TOPIC, and choose another name."
+        )
+    }))
+}
+
+/// Refuses a pipeline whose results would come back to it through the topic of its name.
+pub(super) fn check_acyclic(image: &Image, action: &Action) -> Result<(), Failure> {
+    let Action::Create { plan, upstream_join, .. } = action else { return Ok(()) };
+    let sources = upstream_join.iter().flat_map(|join| join.0.sources()).chain(plan.sources());
+    let sources = sources.filter_map(|source| Some(image.topic(&source.topic)?.id)).collect();
+    let name = &plan.output().topic;
+    if !image.topic(name).is_some_and(|topic| feeds(image, topic.id, sources)) {
+        return Ok(());
+    }
+    let message = format!(
+        "{name} has the name of a topic that its rows come from, so it would read its own output: choose another \
+         name, or add WITH (kafka_topic='{name}') if that is intended"
+    );
+    Err(Failure::new(ErrorKind::Invalid, message))
+}
+
+/// Whether the definition with a topic's name has created it.
+pub(super) fn is_created_by_namesake(topic: &Topic) -> bool {
+    topic.created_by.as_deref() == Some(&*topic.name)
+}
+
+/// Checks that the existing topic with the name of a new view was created by that view, or for it:
+/// nothing else writes or declares it.
+pub(super) async fn check_available_to_view(pipelines: &Pipelines, topic: &Topic) -> Result<(), Failure> {
+    let image = pipelines.server.image();
+    let catalog = pipelines.catalog(&image);
+    let is_foreign = !is_created_by_namesake(topic)
+        && (catalog.definitions.iter().any(|other| other.topic == *topic.name && other.name != other.topic)
+            || image.pipeline_writing_to(topic.id).is_some()
+            || has_foreign_records(pipelines, topic).await?);
+    if is_foreign { Err(foreign_topic(&topic.name)) } else { Ok(()) }
+}
+
+pub(super) fn foreign_topic(view: &str) -> Failure {
+    let message = format!(
+        "topic {view} does not belong to the view: choose another name, or create the view WITH \
+         (kafka_topic='{view}') to write to that topic"
+    );
+    Failure::new(ErrorKind::Conflict, message)
+}
+
+/// Whether a topic is for other records than the results of the definition with its name. Without a
+/// recorded creator, its first row decides.
+async fn has_foreign_records(pipelines: &Pipelines, topic: &Topic) -> Result<bool, Failure> {
+    let server = &pipelines.server;
+    if topic.created_by.is_some() {
+        return Ok(!is_created_by_namesake(topic));
+    }
+    if !server.image().has_results(topic) {
+        return topic_rows::was_written(server, topic).await;
+    }
+    Ok(topic_rows::find(server, topic, |_| true).await?.is_some_and(|row| row.writer.is_none()))
+}

@@ -1,0 +1,146 @@
+//! Finds and deletes the rows in an output topic by who has written them, which the producer ids of
+//! their batches show. Never deletes a key whose latest row is somebody else's.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use leat_formats::BATCH_BYTES_MAX;
+use leat_metadata::Topic;
+use leat_node::server::Server;
+use leat_pipeline::operator::Role;
+use leat_planner::compile::NewRecord;
+use leat_protocol::records::{self, BatchHeader};
+use leat_sql_runtime::{Pipelines, records_from, tables};
+use leat_storage::GroupId;
+
+use super::{Failure, values};
+
+/// The maximum number of tombstones in one write.
+const TOMBSTONES_PER_BATCH: usize = 1_000;
+
+/// The keys of rows are collected up to about this size, and then deleted.
+const PENDING_BYTES_MAX: usize = 16 << 20;
+
+/// The approximate memory of a collected key, apart from its bytes.
+const KEY_OVERHEAD_BYTES: usize = 64;
+
+/// A record without its value.
+pub(super) struct Row {
+    /// The number of the pipeline that has written it; `None` for a client.
+    pub(super) writer: Option<u64>,
+    pub(super) key: Option<Bytes>,
+    pub(super) timestamp: i64,
+    pub(super) is_tombstone: bool,
+}
+
+/// The outcome of [`delete`].
+#[derive(Default)]
+pub(super) struct Deletion {
+    pub(super) has_deleted: bool,
+    pub(super) has_foreign_rows: bool,
+}
+
+pub(super) fn partitions(topic: &Topic) -> impl Iterator<Item = GroupId> {
+    (0..topic.partition_count()).map(|partition| GroupId { topic_id: topic.id, partition })
+}
+
+/// Whether a topic has ever had a record.
+pub(super) async fn was_written(server: &Server, topic: &Topic) -> Result<bool, Failure> {
+    for group in partitions(topic) {
+        if tables::catch_up(server, group).await?.0 > 0 {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The first row that matches, in the order of partitions and offsets. Tombstones are skipped.
+pub(super) async fn find(
+    server: &Server,
+    topic: &Topic,
+    matches: impl Fn(&Row) -> bool,
+) -> Result<Option<Row>, Failure> {
+    for group in partitions(topic) {
+        let (end_offset, mut offset, mut found) = (tables::catch_up(server, group).await?.0, 0, None);
+        while offset < end_offset && found.is_none() {
+            let visit = |row: Row| {
+                if found.is_none() && !row.is_tombstone && matches(&row) {
+                    found = Some(row);
+                }
+            };
+            offset = read(server, group, offset, visit).await?.unwrap_or(end_offset);
+        }
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    Ok(None)
+}
+
+/// Deletes each key whose latest record is a tombstone or was written by an own pipeline, if `select`
+/// returns the timestamp for its tombstone. `select` also gets the record's partition.
+pub(super) async fn delete(
+    pipelines: &Pipelines,
+    topic: &Topic,
+    is_own: impl Fn(u64) -> bool,
+    mut select: impl FnMut(&Row, i32) -> Option<i64>,
+) -> Result<Deletion, Failure> {
+    let (server, mut deletion) = (&pipelines.server, Deletion::default());
+    for group in partitions(topic) {
+        let (end_offset, _) = tables::catch_up(server, group).await?;
+        // Each pass collects keys until its memory is used. It then reads on as far as there can be
+        // foreign rows, because they may have replaced the collected ones.
+        let (mut collected_end, mut foreign_end) = (0, end_offset);
+        while collected_end < end_offset {
+            let (mut pending, mut pending_bytes) = (BTreeMap::<Vec<u8>, i64>::new(), 0);
+            let (mut offset, lookahead_end) = (collected_end, std::mem::take(&mut foreign_end));
+            while offset < end_offset && (pending_bytes <= PENDING_BYTES_MAX || offset < lookahead_end) {
+                let (collects, mut has_foreign_rows) = (pending_bytes <= PENDING_BYTES_MAX, false);
+                let visit = |row: Row| {
+                    let is_foreign = !row.is_tombstone && !row.writer.is_some_and(&is_own);
+                    has_foreign_rows |= is_foreign;
+                    let timestamp = if collects && !is_foreign { select(&row, group.partition) } else { None };
+                    let Some(key) = row.key else { return };
+                    let Some(timestamp) = timestamp else {
+                        pending.remove(&key[..]);
+                        return;
+                    };
+                    if pending.insert(key.to_vec(), timestamp).is_none() {
+                        pending_bytes += key.len() + KEY_OVERHEAD_BYTES;
+                    }
+                };
+                offset = read(server, group, offset, visit).await?.unwrap_or(end_offset);
+                if collects {
+                    collected_end = offset;
+                }
+                if has_foreign_rows {
+                    (foreign_end, deletion.has_foreign_rows) = (offset, true);
+                }
+            }
+            deletion.has_deleted |= !pending.is_empty();
+            let tombstone = |(key, at)| NewRecord { key: Some(key), value: None, timestamp: Some(at) };
+            for tombstones in Vec::from_iter(pending.into_iter().map(tombstone)).chunks(TOMBSTONES_PER_BATCH) {
+                values::write(pipelines, group, tombstones).await?;
+            }
+        }
+    }
+    Ok(deletion)
+}
+
+/// Visits the records of one read, and returns the next offset; `None` at the end of the log.
+async fn read(
+    server: &Server,
+    group: GroupId,
+    offset: i64,
+    mut visit: impl FnMut(Row),
+) -> Result<Option<i64>, Failure> {
+    let Some((batches, next_offset)) = records_from(server, group, offset).await? else { return Ok(None) };
+    for batch in batches {
+        let writer = Role::pipeline_of_producer(BatchHeader::parse(&batch)?.producer_id);
+        for record in records::records(&batch, BATCH_BYTES_MAX)? {
+            let record = record?;
+            visit(Row { writer, is_tombstone: record.value.is_none(), timestamp: record.timestamp, key: record.key });
+        }
+    }
+    Ok(Some(next_offset))
+}
