@@ -72,8 +72,8 @@ async fn an_output_has_the_same_types_without_its_declaration() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn inferred_microseconds_are_a_bigint_for_the_statements_that_need_one() {
-    if skip_unless_leat("inferred_microseconds_are_a_bigint_for_the_statements_that_need_one") {
+async fn inferred_microseconds_are_a_bigint_for_the_expressions_that_need_one() {
+    if skip_unless_leat("inferred_microseconds_are_a_bigint_for_the_expressions_that_need_one") {
         return;
     }
     let mut fixture = Fixture::new().await;
@@ -85,15 +85,26 @@ async fn inferred_microseconds_are_a_bigint_for_the_statements_that_need_one() {
         CREATE STREAM earlier (at BIGINT) WITH (kafka_topic='again', value_format='PROTOBUF', partitions=1);
         CREATE STREAM again WITH (value_format='PROTOBUF') AS SELECT * FROM clicks;";
     let notices = fixture.sql.execute(script).await.expect("three pipelines").join("\n");
-    assert!(notices.contains("'at' of copy as a BIGINT"), "{notices}");
-    let notices = fixture.execute("SELECT CAST(at AS STRING) FROM clicks").await.concat();
-    assert!(notices.contains("Release 0.3.0 inferred a BIGINT"), "{notices}");
+    assert!(notices.contains("'at' of clicks as a BIGINT") && !notices.contains("'at' of copy"), "{notices}");
+    let (micros, time) = (1_709_294_400_000_001_i64, "2024-03-01 12:00:00.000001");
+    for source in [
+        "clicks",
+        "clicks WHERE at > TIMESTAMP '2020-01-01 00:00:00'",
+        "clicks WHERE at > 1709294400000000",
+        "(SELECT MAX(t) AS at FROM (SELECT at AS t FROM clicks WHERE at BETWEEN 0 AND 2e15) AS a) AS b",
+    ] {
+        let query = format!("SELECT at, CAST(at AS BIGINT), at % 1000 FROM {source}");
+        expect_rows(&fixture.sql, &query, json!([[time, micros, 1]])).await;
+        assert_eq!(fixture.execute(&query).await.concat(), "", "{query}");
+    }
     for (query, expected) in [
         ("SELECT * FROM rest", json!(1)),
         ("SELECT * FROM again", json!(1_709_294_400_000_001_i64)),
         ("SELECT at FROM clicks", json!("2024-03-01 12:00:00.000001")),
         ("SELECT COUNT(*) FROM clicks WHERE at > 1709294400000000", json!(1)),
-        ("SELECT CAST(at AS BIGINT) FROM clicks", json!(1_709_294_400_000_001_i64)),
+        ("SELECT CAST(t AS BIGINT) FROM (SELECT at AS t FROM clicks) AS c", json!(micros)),
+        ("SELECT CAST(at AS BIGINT) FROM writer", json!(micros / 1000)),
+        ("SELECT SUM(at) FROM clicks", json!(micros)),
     ] {
         expect_rows(&fixture.sql, query, json!([[expected]])).await;
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use leat_config::Overrides;
 use leat_planner::compile::{
-    Action, Compiled, JOIN_ORDER_SETTING, RELEASED_TYPES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin, schema_needs,
+    Action, Compiled, JOIN_ORDER_SETTING, RELEASED_TYPES_SETTING, Session, TYPE_ORIGIN_SETTING, TypeOrigin,
+    schema_needs,
 };
 use leat_planner::optimize::needs_statistics;
 use leat_planner::sql::Statement;
@@ -113,7 +114,8 @@ async fn compile(
         && definition.has_schemas()
     {
         let subjects = boxed(CallerSubjects::open(cx.authorizer.server, cx.out.caller())).await?;
-        definition.type_origin = TypeOrigin::of_registered(definition, &subjects);
+        definition.type_origin =
+            TypeOrigin::of_registered(definition, &subjects, &Session::from_settings(settings.clone()));
         settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.setting());
     }
     if let Action::Define { definition, .. } = &mut compiled.action

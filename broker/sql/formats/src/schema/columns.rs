@@ -23,6 +23,11 @@ pub fn derive(
         .map_err(SchemaError::Incompatible)
 }
 
+/// Whether a schema encodes all times as numbers in the units of their inferred types.
+pub fn has_exact_times(format: SchemaFormat, schema: &Schema) -> bool {
+    matches!(schema, Schema::Avro(schema) if !avro::has_nanos(schema, format.mapping(false, false)))
+}
+
 /// The type of the whole payload that a schema describes.
 pub fn infer(format: SchemaFormat, schema: &Schema, full_name: Option<&str>) -> Result<LogicalType, SchemaError> {
     let mapping = format.mapping(false, false);

@@ -2,6 +2,7 @@
 
 use super::aggregate::is_aggregate;
 use super::coerce::{cast_to, coerce, common_type};
+use super::logical::encoded::EncodedTime;
 use super::nested::stored_key;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
@@ -193,6 +194,11 @@ impl LambdaResolver<'_> {
 }
 
 impl Resolver for LambdaResolver<'_> {
+    fn encoded_time(&self, expr: &Expr) -> Option<EncodedTime> {
+        let Expr::Column(column) = expr else { return None };
+        self.outer.encoded_time(self.captures.get(column.checked_sub(self.parameters.len())?)?)
+    }
+
     fn rules(&self) -> DialectRules {
         self.outer.rules()
     }

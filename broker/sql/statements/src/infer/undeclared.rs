@@ -285,7 +285,8 @@ fn stream_settings(cx: Context<'_>) -> Overrides {
 async fn compile_registered(cx: Context<'_>, statement: &Statement) -> Result<Definition, Failure> {
     let subjects = crate::schemas::CallerSubjects::open(cx.server(), cx.out.caller()).await?;
     let definition = compile(cx, statement)?;
-    Ok(Definition { type_origin: TypeOrigin::of_registered(&definition, &subjects), ..definition })
+    let session = leat_planner::compile::Session::from_settings(cx.settings.clone());
+    Ok(Definition { type_origin: TypeOrigin::of_registered(&definition, &subjects, &session), ..definition })
 }
 
 pub(super) fn compile(cx: Context<'_>, statement: &Statement) -> Result<Definition, Failure> {

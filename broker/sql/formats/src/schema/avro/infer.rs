@@ -222,3 +222,9 @@ fn standard_type(node: &Node, mapping: Mapping) -> LogicalType {
         (plain, ..) => plain,
     }
 }
+
+/// Whether a time in the schema has a finer unit than any column.
+pub(crate) fn has_nanos(schema: &Schema, mapping: Mapping) -> bool {
+    let is_finer = |node| matches!(Meaning::of(node, mapping), Meaning::Time(1_001..) | Meaning::Timestamp(1_001..));
+    schema.nodes().iter().any(is_finer)
+}

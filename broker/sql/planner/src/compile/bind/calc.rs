@@ -5,6 +5,7 @@ use super::relation::{Relation, Selection, WindowResults, column_of};
 use super::subquery::checks_row_count;
 use super::time::Time;
 use super::{Binder, Changes};
+use crate::compile::logical::lineage::encoded_hints;
 use crate::compile::postgresql;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::sql::Error;
@@ -118,7 +119,10 @@ impl Binder<'_> {
 
     /// Updates the types that expressions over a relation see. Only the postgresql dialect depends on them.
     pub(super) fn trace(&self, relation: &mut Relation) {
-        if relation.scope.rules.has_postgres_types && relation.scope.traced_node != Some(relation.node) {
+        let has_encoded_times = || self.sources().into_iter().flat_map(encoded_hints).next().is_some();
+        if relation.scope.traced_node != Some(relation.node)
+            && (relation.scope.rules.has_postgres_types || has_encoded_times())
+        {
             (relation.scope.lineage, relation.scope.traced_node) = (self.lineage(relation.node), Some(relation.node));
         }
     }

@@ -3,13 +3,15 @@
 
 use std::sync::Arc;
 
-use leat_formats::schema::infer;
+use leat_formats::schema::{has_exact_times, infer};
 use leat_plan::{ColumnOrigin, Conventions, Encoding, Format, SchemaFormat};
 use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 
 use super::TypeOrigin;
+use super::encoded::marked;
+use crate::compile::Session;
 use crate::compile::catalog::Definition;
 use crate::compile::schemas::{Subjects, declarable};
 
@@ -18,9 +20,12 @@ const RELEASED_BYTES_MAX: usize = 16 << 10;
 
 impl TypeOrigin {
     /// The origin of a definition whose columns are inferred from the subject of its topic.
-    pub fn of_registered(definition: &Definition, subjects: &impl Subjects) -> TypeOrigin {
-        let inferred = definition.value_format.schema_format().and_then(|format| {
-            let latest = subjects.latest(&format!("{}-value", definition.topic)).ok()??;
+    pub fn of_registered(definition: &Definition, subjects: &impl Subjects, session: &Session) -> TypeOrigin {
+        let latest = subjects.latest(&format!("{}-value", definition.topic)).ok().flatten();
+        let latest = definition.value_format.schema_format().zip(latest.as_ref());
+        let has_exact_times = session.corrections().converts_encoded_times
+            && latest.is_some_and(|(format, latest)| has_exact_times(format, &latest.schema));
+        let inferred = latest.and_then(|(format, latest)| {
             infer(SchemaFormat { conventions: Conventions::Ksql, resolves: false, ..format }, &latest.schema, None).ok()
         });
         let is_changed = |(name, released): &(String, LogicalType)| {
@@ -29,7 +34,8 @@ impl TypeOrigin {
         };
         let fields = if let Some(LogicalType::Struct(fields)) = inferred { fields } else { Vec::new() };
         let text = LogicalType::Struct(fields.into_iter().filter(is_changed).collect()).to_string();
-        TypeOrigin::Schema(if text.len() <= RELEASED_BYTES_MAX { text } else { String::new() })
+        let released = if text.len() <= RELEASED_BYTES_MAX { text } else { String::new() };
+        TypeOrigin::Schema { released, has_exact_times }
     }
 }
 
@@ -62,7 +68,7 @@ fn with_released(own: &LogicalType, released: &LogicalType, is_readable: &dyn Fn
 #[derive(Clone)]
 pub(super) struct ChangedColumn<'a> {
     pub(super) source: &'a Definition,
-    index: usize,
+    pub(super) index: usize,
     /// `None` if the column is left out.
     released_type: Option<LogicalType>,
     /// Only its unsigned integers differ.
@@ -76,7 +82,9 @@ impl<'a> ChangedColumn<'a> {
             return Vec::new();
         }
         let released = match &source.type_origin {
-            TypeOrigin::Schema(text) if let Ok(LogicalType::Struct(fields)) = text.parse() => Some(fields),
+            TypeOrigin::Schema { released: text, .. } if let Ok(LogicalType::Struct(fields)) = text.parse() => {
+                Some(fields)
+            }
             _ => None,
         };
         let mut changed = Vec::new();
@@ -148,19 +156,14 @@ impl<'a> ChangedColumn<'a> {
         }
     }
 
-    pub(super) fn was_text(&self) -> bool {
-        self.released_type == Some(LogicalType::String)
-    }
-
-    pub(super) fn new_type_notice(&self) -> String {
-        let own = &self.source.columns[self.index].logical_type;
-        let types = [own, self.released_type.as_ref().unwrap_or(own)];
-        let [own, released] = types.map(|it| leat_values::expr::shorten(&it.to_string()));
-        let (name, source) = (self.name(), &self.source.name);
-        format!(
-            "'{name}' of {source} is a {own}. Release 0.3.0 inferred a {released}, which can give other results: \
-             to get those, declare the column with that type."
-        )
+    /// The column's hint, if it has [encoded times](super::encoded).
+    pub(super) fn encoded_hint(&self) -> Option<LogicalType> {
+        let column = &self.source.columns[self.index];
+        // A key has its own schema, unless a pipeline has derived it.
+        let is_exact = matches!(self.source.type_origin, TypeOrigin::Schema { has_exact_times: true, .. })
+            && (self.source.schemas.key.id.is_some() || !matches!(column.origin, ColumnOrigin::Key(_)));
+        Some(marked(&column.logical_type, self.released_type.as_ref()?, is_exact))
+            .filter(|it| *it != column.logical_type)
     }
 
     pub(super) fn notice(&self) -> String {

@@ -9,6 +9,9 @@ use leat_values::logical::LogicalType;
 use leat_values::postgres::PgType;
 use leat_values::value::{Type, Value};
 
+use super::TypeOrigin;
+use super::changed::ChangedColumn;
+use super::encoded::{EncodedTime, unmarked};
 use crate::compile::catalog::Definition;
 use crate::compile::scope::TypedExpr;
 use crate::optimize::expressions::passed_columns;
@@ -40,7 +43,9 @@ pub(in crate::compile) struct Lineage(Vec<Hint>);
 impl Lineage {
     /// For the columns of a stream or table.
     pub(in crate::compile) fn of_definition(definition: &Definition) -> Lineage {
-        Lineage(definition.columns.iter().map(|column| column.exact_type()).collect())
+        let mut hints: Vec<Hint> = definition.columns.iter().map(|column| column.exact_type()).collect();
+        encoded_hints(definition).for_each(|(column, hint)| hints[column] = hint);
+        Lineage(hints)
     }
 
     /// For the row that a linear plan computes its key and value from.
@@ -75,7 +80,7 @@ impl Lineage {
 
     /// The logical type of a field over the row.
     pub(in crate::compile) fn type_of(&self, field: &Field) -> LogicalType {
-        self.expr(&field.expr).refine(&field.data_type).for_column()
+        unmarked(&self.expr(&field.expr)).refine(&field.data_type).for_column()
     }
 
     /// Whether a value is an integer that is computed as a decimal only because of a `BIGINT UNSIGNED`.
@@ -87,10 +92,13 @@ impl Lineage {
         let definition = definitions.iter().find(|it| it.name == source.name);
         let declared = definition.into_iter().flat_map(|it| &it.columns);
         let is_hint = |it: &Hint| !it.is_plain() || it.contains(&|part| matches!(part, Hint::Decimal(..)));
-        let refined: Vec<_> = declared.filter(|it| it.pg_type.is_some() || is_hint(&it.logical_type)).collect();
+        let encoded =
+            definition.into_iter().flat_map(|it| encoded_hints(it).map(|(column, hint)| (&it.columns[column], hint)));
+        let refined = declared.filter(|it| it.pg_type.is_some() || is_hint(&it.logical_type));
+        let known: Vec<_> = encoded.chain(refined.map(|it| (it, it.exact_type()))).collect();
         let hints = source.columns.iter().map(|column| {
-            let declared = refined.iter().find(|it| it.origin == column.origin && it.name == column.name);
-            declared.map_or(PLAIN, |it| it.exact_type())
+            let declared = known.iter().find(|(it, _)| it.origin == column.origin && it.name == column.name);
+            declared.map_or(PLAIN, |(_, hint)| hint.clone())
         });
         Lineage(hints.collect())
     }
@@ -106,14 +114,10 @@ impl Lineage {
             _ if let Some(marker) = crate::compile::system::Marker::of(expr) => marker.result_type().exactly(None),
             Expr::Literal(value) if value.as_decimal().is_some_and(|it| it.scale() > 0) => DECIMAL,
             Expr::Negate(_, operand) => computed([self.expr(operand)]),
-            // The compiler puts a timestamp before the interval that is added to it.
-            Expr::Arithmetic(op, _, left, right) => match self.expr(left) {
-                time if is_local(&time) && matches!(op, Operator::Add | Operator::Subtract) => time,
-                left => computed([left, self.expr(right)]),
-            },
+            Expr::Arithmetic(op, _, left, right) => arithmetic(*op, self.expr(left), self.expr(right)),
             Expr::Cast { operand, from, to, casts, .. } => match to {
                 // A written cast ends with a step that leaves the precision as it is.
-                _ if from != to && from.is_timestamp() && to.is_timestamp() => self.expr(operand),
+                _ if from != to && from.is_timestamp() && to.is_timestamp() => unmarked(&self.expr(operand)),
                 // Coercions have these rules.
                 Type::Decimal(..) if from != to && *casts == CastRules::V1 => computed([self.expr(operand)]),
                 Type::Decimal(..) => DECIMAL,
@@ -158,9 +162,16 @@ impl Lineage {
             return merge(self.expr(all), array(self.expr(added)));
         }
         if let Some(index) = adjusted_argument(function.name()).filter(|_| arguments.len() > 1) {
-            return arguments.get(index).map(|time| self.expr(time)).filter(is_local).unwrap_or(PLAIN);
+            return arguments.get(index).map(|time| unmarked(&self.expr(time))).filter(is_local).unwrap_or(PLAIN);
         }
         match (&function.result, arguments.first().map_or(PLAIN, |first| self.expr(first))) {
+            (_, first) if is_among("JUSTIFY_HOURS") && EncodedTime::of(&first).is_some() => first,
+            (_, first)
+                if is_among("DIVIDE_INTERVAL MULTIPLY_INTERVAL")
+                    && let Some(time) = EncodedTime::of(&first) =>
+            {
+                time.scaled().hint()
+            }
             (_, first) if is_among(SELECTING_FUNCTIONS) => first,
             (Returns::Element, Hint::Array(item)) if is_among("ARRAY_MIN ARRAY_MAX ELEMENT []") => *item,
             (Returns::MapKeys, Hint::Map(item, _)) | (Returns::MapValues, Hint::Map(_, item)) => Hint::Array(item),
@@ -196,6 +207,23 @@ impl Lineage {
 
     fn aggregate(&self, call: &AggregateCall) -> Hint {
         call.argument.as_ref().map_or(PLAIN, |argument| aggregated(call.function, self.expr(argument)))
+    }
+}
+
+/// The positions and hints of the columns that have encoded times.
+pub(in crate::compile) fn encoded_hints(definition: &Definition) -> impl Iterator<Item = (usize, Hint)> {
+    let changed = matches!(definition.type_origin, TypeOrigin::Schema { .. }).then(|| ChangedColumn::all(definition));
+    changed.into_iter().flatten().filter_map(|column| Some((column.index, column.encoded_hint()?)))
+}
+
+fn arithmetic(op: Operator, left: Hint, right: Hint) -> Hint {
+    let is_additive = matches!(op, Operator::Add | Operator::Subtract);
+    match (EncodedTime::of(&left), EncodedTime::of(&right)) {
+        (Some(left), Some(right)) if is_additive => left.combine(right).hint(),
+        (Some(left), None) if op == Operator::Multiply && left.is_difference => left.scaled().hint(),
+        // The compiler puts a timestamp before the interval that is added to it.
+        _ if is_additive && is_local(&left) => unmarked(&left),
+        _ => computed([left, right]),
     }
 }
 
@@ -249,7 +277,8 @@ fn aggregated(function: Function, argument: Hint) -> Hint {
         (Min | Max | Attr | Mode { .. } | Earliest { count: None, .. } | Latest { count: None, .. }, value) => value,
         (Earliest { .. } | Latest { .. } | Set { .. } | TopK { .. } | TopKDistinct { .. }, value) => array(value),
         (SortedList { .. }, Hint::Struct(mut fields)) => fields.pop().map_or(PLAIN, |(_, value)| array(value)),
-        (Function::Percentile(_), value) if is_local(&value) => value,
+        (Function::Percentile(_), value) if is_local(&value) => unmarked(&value),
+        (Function::Sum | Function::Avg, value) if EncodedTime::of(&value).is_some_and(|it| it.is_difference) => value,
         (Function::Sum | Function::Avg | Function::Statistic { .. }, value) => computed([value]),
         _ => PLAIN,
     }
@@ -263,6 +292,7 @@ fn merge(a: Hint, b: Hint) -> Hint {
         (Hint::Array(a), Hint::Array(b)) => array(merge(*a, *b)),
         (Hint::Map(a_key, a), Hint::Map(b_key, b)) => Hint::Map(merge(*a_key, *b_key).into(), merge(*a, *b).into()),
         (Hint::Struct(a), Hint::Struct(b)) => structure(a.into_iter().zip(b).map(|(a, b)| merge(a.1, b.1))),
+        (a, b) if a != b && EncodedTime::of(&a).or(EncodedTime::of(&b)).is_some() => merge(unmarked(&a), unmarked(&b)),
         (a, b) if a == b || (is_local(&a) && is_local(&b)) => a,
         (exact @ Hint::Postgres(..), other) | (other, exact @ Hint::Postgres(..))
             if PgType::of(&exact) == PgType::of(&other) =>
@@ -279,7 +309,7 @@ fn computed(operands: impl IntoIterator<Item = Hint>) -> Hint {
     for operand in operands {
         if operand == Hint::UnsignedBigInt || operand == WIDE_INTEGER {
             result = WIDE_INTEGER;
-        } else if matches!(operand, Hint::Decimal(..)) {
+        } else if matches!(operand, Hint::Decimal(1.., _)) {
             return DECIMAL;
         }
     }
@@ -298,6 +328,7 @@ fn adjusted_argument(function: &str) -> Option<usize> {
 
 pub(super) fn is_local(hint: &Hint) -> bool {
     matches!(hint, Hint::LocalTimestamp | Hint::LocalTimestampMicros)
+        || EncodedTime::of(hint).is_some_and(|it| it.is_local)
 }
 
 fn array(item: Hint) -> Hint {

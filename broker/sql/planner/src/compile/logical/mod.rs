@@ -1,14 +1,17 @@
-//! Logical types in statements. Expressions are typed without them; only `AVG` depends on them.
+//! Logical types in statements. Expressions are typed without them; only `AVG` and encoded times
+//! depend on them.
 //!
 //! ```text
 //!   lineage    follows them from the sources to the results
 //!   output     what a pipeline's records say about them
 //!   changed    the columns for which release 0.3.0 inferred other types
-//!   released   compiles the statements that need those types
+//!   encoded    marks the times among them, which are converted where a number is needed
+//!   released   compiles the other statements that need those types
 //!   loaded     widens the integers of loaded files, and reads their bytes as text
 //! ```
 
 mod changed;
+pub(super) mod encoded;
 pub(super) mod lineage;
 pub(super) mod loaded;
 pub(super) mod output;
@@ -38,10 +41,17 @@ pub enum TypeOrigin {
     Statement,
     /// The header `leat.columns`.
     Header,
-    /// A registered schema, with the text of a struct of the columns for which release 0.3.0 inferred
-    /// other types.
-    Schema(String),
+    /// A registered schema.
+    Schema {
+        /// The text of a struct of the columns for which release 0.3.0 inferred other types.
+        released: String,
+        /// The times of the value are known to be encoded in the units of their types.
+        has_exact_times: bool,
+    },
 }
+
+/// Precedes the setting of an origin with exact times.
+const EXACT_PREFIX: &str = "exact ";
 
 impl TypeOrigin {
     /// The value of [`TYPE_ORIGIN_SETTING`].
@@ -49,7 +59,8 @@ impl TypeOrigin {
         match self {
             TypeOrigin::Statement => "statement".to_owned(),
             TypeOrigin::Header => "header".to_owned(),
-            TypeOrigin::Schema(released) => released.clone(),
+            TypeOrigin::Schema { released, has_exact_times: true } => format!("{EXACT_PREFIX}{released}"),
+            TypeOrigin::Schema { released, .. } => released.clone(),
         }
     }
 
@@ -57,7 +68,10 @@ impl TypeOrigin {
         match session.get(TYPE_ORIGIN_SETTING).filter(|_| session.has_graph_engine()) {
             None | Some("statement") => TypeOrigin::Statement,
             Some("header") => TypeOrigin::Header,
-            Some(released) => TypeOrigin::Schema(released.to_owned()),
+            Some(text) => {
+                let exact = text.strip_prefix(EXACT_PREFIX);
+                TypeOrigin::Schema { released: exact.unwrap_or(text).to_owned(), has_exact_times: exact.is_some() }
+            }
         }
     }
 }

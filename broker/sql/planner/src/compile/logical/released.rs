@@ -1,5 +1,5 @@
 //! A statement that computes with a column as with the type that release 0.3.0 inferred still reads it as
-//! that, with a notice.
+//! that, with a notice. New statements need that for [encoded times](super::encoded) only as a last resort.
 //!
 //! The choice depends only on the statement and its sources, so a stored statement repeats it.
 
@@ -38,7 +38,13 @@ pub(in crate::compile) fn with_fallback(
     let needs_all = session.get(RELEASED_TYPES_SETTING).is_some();
     // The target of an INSERT has types for the columns of `*` too.
     let text = (!needs_all && statement.without_explain().kind.insert_target().is_none()).then_some(&*statement.text);
-    let all = changed_columns(query, text, catalog);
+    let mut all = changed_columns(query, text, catalog);
+    let converts =
+        |column: &ChangedColumn<'_>| session.corrections().converts_encoded_times && column.encoded_hint().is_some();
+    // A selected difference of encoded times was a number.
+    if !needs_all && current.as_ref().is_ok_and(|it| !result_types(&it.action).iter().any(Type::is_interval)) {
+        all.retain(|column| !converts(column));
+    }
     let unsigned = all.iter().filter(|column| column.is_unsigned).cloned().collect();
     let mut without_empty = Vec::new();
     if text.is_none() && all.iter().any(|column| column.without_empty_records().is_some()) {
@@ -49,17 +55,16 @@ pub(in crate::compile) fn with_fallback(
         return current;
     };
     let expected = result_types(&chosen.action);
-    let is_needed = |column: &ChangedColumn<'_>| needs_all || (!column.is_unsigned && casts_to_number(query, column));
+    let is_needed = |column: &ChangedColumn<'_>| {
+        needs_all || (!column.is_unsigned && !converts(column) && casts_to_number(query, column))
+    };
     // A selected interval cannot be told from a difference of times.
     let prefers_current = columns.iter().any(ChangedColumn::has_interval)
-        || columns.iter().all(|column| !matches!(column.source.type_origin, TypeOrigin::Schema(_)));
+        || columns.iter().all(|column| !matches!(column.source.type_origin, TypeOrigin::Schema { .. }));
     if let Ok(compiled) = &mut current
         && !columns.iter().any(is_needed)
         && (keeps_results(&mut compiled.action, &expected) || prefers_current)
     {
-        compiled
-            .notices
-            .extend(columns.iter().filter(|it| depends_on_type(query, it)).map(ChangedColumn::new_type_notice));
         return current;
     }
     for index in (0..columns.len()).rev().take(ATTEMPTS_MAX) {
@@ -192,30 +197,6 @@ fn casts_to_number(query: &Query, column: &ChangedColumn<'_>) -> bool {
             if parse_type(&data_type.to_string()).is_ok_and(is_number) && is_time(expr))
     };
     !find_all(query.all_expressions(), is_match).is_empty()
-}
-
-/// Whether the query uses the column in a way that both of its types allow, with other results.
-fn depends_on_type(query: &Query, column: &ChangedColumn<'_>) -> bool {
-    use ast::BinaryOperator::{Minus, Plus, StringConcat};
-    let is_column = |expr: &ast::Expr| {
-        matches!(expr, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_))
-            && has_word(&expr.to_string(), column.name())
-    };
-    let is_match = |expr: &ast::Expr| match expr {
-        ast::Expr::Cast { expr, data_type, .. } => {
-            is_column(expr) && parse_type(&data_type.to_string()).is_ok_and(|it| it == Type::String)
-        }
-        ast::Expr::BinaryOp { left, op, right } if is_column(left) || is_column(right) => {
-            let has_literal = matches!(**left, ast::Expr::Value(_)) || matches!(**right, ast::Expr::Value(_));
-            matches!(op, StringConcat) || (has_literal && (matches!(op, Plus | Minus) || column.was_text()))
-        }
-        ast::Expr::Between { expr, .. } | ast::Expr::InList { expr, .. } => column.was_text() && is_column(expr),
-        _ => {
-            function_name(expr).is_some_and(|name| name.starts_with("CONCAT"))
-                && has_word(&expr.to_string(), column.name())
-        }
-    };
-    !column.is_unsigned && !find_all(query.all_expressions(), is_match).is_empty()
 }
 
 pub(super) fn has_word(text: &str, word: &str) -> bool {

@@ -6,6 +6,7 @@
 mod arithmetic;
 mod cast;
 mod clock;
+mod encoded;
 mod field;
 mod function;
 mod interval;
@@ -25,6 +26,7 @@ pub(super) use cast::{
     typed_literal,
 };
 pub(super) use clock::{CLOCK, CLOCK_USAGE, clock_comparisons, current_time, is_clock_call, selects_clock};
+pub(super) use encoded::{align_encoded, cast_operand};
 pub(super) use function::compile_call;
 pub(super) use interval::{
     compare_with_months, has_interval_parts, interval_text, interval_value, is_month_interval, is_unit_or_months,

@@ -101,7 +101,7 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
             if resolver.rules().has_postgres_types
                 && let Some(cast) = postgresql::Cast::new(inner, &data_type.to_string()) =>
         {
-            let operand = compile_expr(inner, resolver)?;
+            let operand = time::cast_operand(inner, data_type, resolver)?;
             match kind {
                 ast::CastKind::Cast | ast::CastKind::DoubleColon => cast.apply(operand, resolver),
                 _ => cast.try_apply(operand, resolver),
@@ -112,7 +112,7 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
                 postgresql::parse_target(&data_type.to_string(), resolver.rules(), location_of(inner))? =>
         {
             let lenient = !matches!(kind, ast::CastKind::Cast | ast::CastKind::DoubleColon);
-            let mut operand = compile_expr(inner, resolver)?;
+            let mut operand = time::cast_operand(inner, data_type, resolver)?;
             if to.data_type == Type::String {
                 operand = postgresql::to_text(inner, operand, resolver)?;
             }
@@ -121,7 +121,7 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
         ast::Expr::Cast { kind, expr: inner, data_type, .. } => {
             let rules = resolver.rules();
             let type_name = parse_type_name(&data_type.to_string(), location_of(inner))?;
-            let operand = compile_expr(inner, resolver)?;
+            let operand = time::cast_operand(inner, data_type, resolver)?;
             let target_type = strict::cast_target(&operand, &type_name, rules);
             let target_type = time::cast_target(&operand, data_type, target_type, rules);
             conventions::check_cast(&operand, &target_type, rules);

@@ -96,6 +96,7 @@ pub(in crate::compile) fn apply_operator(
         return Ok(shifted);
     }
     let mut right = compile_expr(right_source, resolver)?;
+    time::align_encoded(op, [(left_source, &mut left), (right_source, &mut right)], resolver);
     if let Some(result) = postgresql::json::operator(op, &left, &right, resolver, at)? {
         return Ok(result);
     }

@@ -49,13 +49,15 @@ pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result
         ast::Expr::Between { expr: operand, negated, low, high } => {
             let value = compile_expr(operand, resolver)?;
             let mut operands = [value, compile_expr(low, resolver)?, compile_expr(high, resolver)?];
+            let sources = [&**operand, &**low, &**high];
+            time::align_encoded(&ast::BinaryOperator::LtEq, sources.into_iter().zip(&mut operands), resolver);
             operands = postgresql::align_compared(operands, resolver, location_of(expr))?;
             postgresql::infer_alike(&operands);
             if postgresql::applies(rules, &operands) {
                 let [value, low, high] = postgresql::compared(operands, rules, location_of(expr))?.map(Box::new);
                 return boolean(negate_if(Expr::Between(value, low, high), *negated));
             }
-            time::align_operands([&**operand, &**low, &**high].into_iter().zip(&mut operands), rules)?;
+            time::align_operands(sources.into_iter().zip(&mut operands), rules)?;
             strict::align_compared(&mut operands, rules);
             let [value, low, high] = operands;
             let at = location_of(expr);
@@ -77,9 +79,11 @@ pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result
                     typed
                 });
             }
+            let sources = || std::iter::once(&**operand).chain(values);
+            time::align_encoded(&ast::BinaryOperator::Eq, sources().zip(&mut operands), resolver);
             operands = postgresql::align_compared(operands, resolver, location_of(expr))?;
             postgresql::infer_alike(&operands);
-            time::align_operands(std::iter::once(&**operand).chain(values).zip(&mut operands), rules)?;
+            time::align_operands(sources().zip(&mut operands), rules)?;
             if postgresql::applies(rules, &operands) {
                 let mut list = postgresql::listed(operands, rules, location_of(operand))?;
                 return boolean(negate_if(Expr::In(list.remove(0).into(), list), *negated));

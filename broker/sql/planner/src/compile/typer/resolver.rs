@@ -2,6 +2,7 @@
 
 use super::compile_expr;
 use super::location::{UNKNOWN_LOCATION, location_of};
+use crate::compile::logical::encoded::EncodedTime;
 use crate::compile::logical::lineage::Lineage;
 use crate::compile::nested::field;
 use crate::compile::scope::{Scope, TypedExpr};
@@ -23,6 +24,10 @@ pub(in crate::compile) trait Resolver {
     /// What is known about the logical type of a compiled expression; see [`Lineage`].
     fn hint(&self, expr: &Expr) -> LogicalType {
         Lineage::default().expr(expr)
+    }
+    /// Whether a compiled expression is a time that its source encodes as a number.
+    fn encoded_time(&self, expr: &Expr) -> Option<EncodedTime> {
+        EncodedTime::of(&self.hint(expr))
     }
     /// Lets the resolver replace a whole expression, such as a GROUP BY key, with one column.
     /// Returns `None` to have its subexpressions compiled instead.
