@@ -1,9 +1,40 @@
 //! `SET 'dialect'` is stored with views and pipelines.
 
+use leat_client::sql::Event;
 use serde_json::json;
 
 use super::{Fixture, expect_rows};
 use crate::harness::skip_unless_leat;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_create_names_its_dialect_and_has_a_notice_only_if_its_sources_disagree() {
+    if skip_unless_leat("a_create_names_its_dialect_and_has_a_notice_only_if_its_sources_disagree") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let union = "SELECT n FROM b UNION ALL SELECT n FROM a";
+    for (statement, dialect, warns) in [
+        ("CREATE STREAM a (n INT) WITH (kafka_topic='a', value_format='JSON', partitions=2)", "ksql", false),
+        ("CREATE STREAM b (n INT) WITH (kafka_topic='b', dialect='standard', partitions=2)", "standard", false),
+        ("CREATE TABLE c AS SELECT n, COUNT(*) AS total FROM a GROUP BY n", "ksql", false),
+        ("CREATE MATERIALIZED VIEW d AS SELECT n, COUNT(*) AS total FROM b GROUP BY n", "standard", false),
+        (&format!("CREATE VIEW e AS {union}"), "standard", true),
+        (&format!("SET 'dialect' = 'flink'; CREATE VIEW f AS {union}"), "flink", false),
+    ] {
+        let (mut events, mut notices, mut done) =
+            (fixture.sql.run(statement).await.expect(statement), Vec::new(), String::new());
+        while let Some(event) = events.next().await.expect(statement) {
+            match event {
+                Event::Notice(text) => notices.push(text),
+                Event::Done(text) => done = text,
+                _ => {}
+            }
+        }
+        assert!(done.contains(&format!("Its dialect is {dialect}.")), "{done}");
+        assert_eq!(notices.len(), usize::from(warns), "{statement}: {notices:?}");
+        assert!(notices.iter().all(|it| it.contains("but a has the ksql dialect")), "{notices:?}");
+    }
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn views_pipelines_and_replacements_keep_their_dialect() {

@@ -6,6 +6,10 @@ use super::{GROUPED_JOIN, assert_refused, broker_with_sources, run, sorted_rows,
 
 const SETTING: &str = "leat.sql.default.rules";
 
+/// Only a cluster with such a statement reports differences.
+const OLD_STREAM: &str =
+    "SET 'rules' = '2'; CREATE STREAM old (n INT) WITH (kafka_topic='clicks', value_format='JSON');";
+
 #[tokio::test]
 async fn the_session_overrides_the_broker_setting_and_either_ends_the_notice() {
     let (old_key, new_key) = ("\"oslo\"", "oslo");
@@ -17,6 +21,7 @@ async fn the_session_overrides_the_broker_setting_and_either_ends_the_notice() {
         (Some("2"), "SET 'rules' = '3';", new_key, false),
     ] {
         let broker = broker_with_sources(setting.map(|value| (SETTING, value)).as_slice()).await;
+        run(&broker, OLD_STREAM).await;
         let notices = run(&broker, &format!("{session} CREATE TABLE totals AS {GROUPED_JOIN};")).await.notices;
         assert_eq!(!notices.is_empty(), has_notice, "{setting:?} {session} {notices}");
         let keys = "CREATE STREAM raw (k STRING KEY, total INT) WITH (kafka_topic='totals'); SELECT k FROM raw;";
@@ -35,6 +40,7 @@ async fn an_error_names_the_broker_setting_that_causes_it() {
 #[tokio::test]
 async fn a_notice_names_each_difference_and_other_statements_get_none() {
     let broker = broker_with_sources(&[]).await;
+    run(&broker, OLD_STREAM).await;
     let upsert = |topic| {
         format!("WITH ('connector'='upsert-kafka', 'topic'='{topic}', 'key.format'='json', 'value.format'='json')")
     };

@@ -533,6 +533,7 @@ impl Image {
             paused: record.paused,
             is_hold_revoked: record.revokes_hold,
             pause_reason: record.reason.clone(),
+            pause_cause: record.cause,
             restarts: existing.restarts + u64::from(record.restarts),
             ..Statement::clone(existing)
         };

@@ -15,7 +15,7 @@ use super::level::Levels;
 use super::partition::{Partition, Reassignment, Recovery, Replica};
 use super::record::{
     AclRule, BackupDamage, BrokerModeChanged, BrokerRegistered, ConfigEntry, Connection, Connector, CredentialSet,
-    Dashboard, FeatureSet, GroupConfigChanged, ProposalId, QuotaChanged, RestoreSource, SavepointRestored,
+    Dashboard, FeatureSet, GroupConfigChanged, PauseCause, ProposalId, QuotaChanged, RestoreSource, SavepointRestored,
     SavepointSaved, StatementStored, StoreClaimed, TokenSet, TopicRole,
 };
 use super::savepoint::{Savepoint, SavepointPart};
@@ -183,6 +183,8 @@ struct StatementBody {
     restarts: u64,
     #[prost(bool, tag = "12")]
     is_hold_revoked: bool,
+    #[prost(message, optional, tag = "13")]
+    pause_cause: Option<PauseCause>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -533,6 +535,7 @@ fn statement_body(statement: &Statement) -> StatementBody {
         compile_order: Some(statement.compile_order).filter(|order| *order != statement.number),
         paused: statement.paused,
         pause_reason: statement.pause_reason.clone(),
+        pause_cause: statement.pause_cause,
         restarts: statement.restarts,
         is_hold_revoked: statement.is_hold_revoked,
         previous_generations: previous_generations.collect(),
@@ -546,6 +549,7 @@ fn statement_from_body(body: &StatementBody) -> Result<Statement, Error> {
         paused: body.paused,
         compile_order: body.compile_order.unwrap_or(body.number),
         pause_reason: body.pause_reason.clone(),
+        pause_cause: body.pause_cause,
         restarts: body.restarts,
         is_hold_revoked: body.is_hold_revoked,
         previous_generations: body.previous_generations.iter().map(text).collect(),

@@ -31,8 +31,8 @@ pub(super) async fn pause(
 ) -> Result<(), ScriptError> {
     for entry in selected(catalog, name)? {
         // The reason for which a broker has paused it stays.
-        let reason = entry.statement.pause_reason.clone();
-        change(server, entry, PipelinePaused { paused: true, reason, ..PipelinePaused::default() }).await?;
+        let (reason, cause) = (entry.statement.pause_reason.clone(), entry.statement.pause_cause);
+        change(server, entry, PipelinePaused { paused: true, reason, cause, ..PipelinePaused::default() }).await?;
         out.send(Event::Done(format!("Pipeline {} is paused.", entry.statement.name))).await?;
     }
     Ok(())

@@ -178,9 +178,15 @@ impl NewPipeline {
         out.send_notices(pipeline_topics::warnings(server, name)).await?;
         if server.image().statement(name).is_some_and(|statement| statement.paused) {
             control::report_state(pipelines, name, out).await?;
-            return out.send(Event::Done(format!("{kind} {name} is created. Its pipeline is paused."))).await;
+            return out
+                .send_created(format!("{kind} {name} is created. Its pipeline is paused."), definition.dialect)
+                .await;
         }
-        out.send(Event::Done(format!("{kind} {name} is created. Its pipeline runs and writes to topic {topic}."))).await
+        out.send_created(
+            format!("{kind} {name} is created. Its pipeline runs and writes to topic {topic}."),
+            definition.dialect,
+        )
+        .await
     }
 }
 

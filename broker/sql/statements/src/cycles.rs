@@ -1,6 +1,7 @@
 //! Warns about a new pipeline whose records come back to it. Feedback that converges is valid, so
 //! the runtime limits cycles instead of this module rejecting them.
 
+use leat_metadata::record::ReasonCode;
 use leat_metadata::{INTEGRITY_LEVEL, Image, Record};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
@@ -39,6 +40,6 @@ pub(super) fn initial_pause(image: &Image, name: &str, plan: &PhysicalPlan) -> O
             "it would copy the rows of topic {topic} back into it forever: drop it without DELETE TOPIC and choose \
              another name or kafka_topic, or RESUME it"
         );
-        pause_record(image, name, 0, &reason)
+        pause_record(image, name, 0, ReasonCode::SelfCopy.into(), &reason)
     })
 }

@@ -43,10 +43,9 @@ pub(super) async fn create_source(
         let request = new_topic(&definition.topic, partitions, definition.replicas.unwrap_or(-1), &configs);
         topics::create(server, out.caller(), &request).await?;
         if !definition.owns_topic {
-            out.send(Event::Notice(format!("Topic {} is created.", definition.topic))).await?;
+            out.add_outcome(format!("Topic {} is created.", definition.topic));
         } else if has_upserts {
-            let notice = format!("An INSERT into {name} replaces the row with the same primary key.");
-            out.send(Event::Notice(notice)).await?;
+            out.add_outcome(format!("An INSERT into {name} replaces the row with the same primary key."));
         }
     } else if definition.owns_topic
         && !pipelines.catalog(&server.image()).definitions.get(name).is_some_and(|old| old.owns_topic)
@@ -63,7 +62,7 @@ pub(super) async fn create_source(
     let old = catalog.definitions.get(name).filter(|_| !record.keeps_state);
     let warning = old.and_then(|old| readers::format_warning((old, definition)));
     readers.replace_with(pipelines, vec![record], Vec::from_iter(warning), out).await?;
-    out.send(Event::Done(format!("{kind} {name} reads topic {}.", definition.topic))).await
+    out.send_created(format!("{kind} {name} reads topic {}.", definition.topic), definition.dialect).await
 }
 
 /// Defines a view. If a topic was created for it, consumers may be waiting there, so it gets its
@@ -100,7 +99,7 @@ pub(super) async fn create_view(
         out.send(Event::Notice(notice)).await?;
     }
     progress::wait_for_start_positions(pipelines, name, out).await?;
-    out.send(Event::Done(format!("View {name} is created."))).await
+    out.send_created(format!("View {name} is created."), definition.dialect).await
 }
 
 pub(super) async fn check_definition(

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leat_admin::{Caller, Meter};
 use leat_metadata::quota::QuotaType;
-use leat_planner::compile::{ClientInfo, ParameterChange};
+use leat_planner::compile::{ClientInfo, Dialect, ParameterChange};
 use leat_values::logical::LogicalType;
 use leat_values::value::Value;
 use serde_json::Value as Json;
@@ -52,6 +52,10 @@ pub(super) struct EventSender {
     pub(super) meter: Meter,
     /// The client of a prepared statement, which reads typed rows and commits its own writes.
     pub(super) client: Option<Arc<ClientInfo>>,
+    /// The default dialect of the client's port, unless the client has chosen it too.
+    pub(super) port_dialect: Option<Dialect>,
+    /// See [`Self::add_outcome`].
+    outcomes: RefCell<Vec<String>>,
     /// The calls of `set_config`, which are sent before the first row.
     pub(super) parameter_changes: RefCell<Vec<ParameterChange>>,
     /// False if the broker itself reads the events, so that no bytes are consumed.
@@ -71,6 +75,8 @@ impl EventSender {
             events,
             meter,
             client: None,
+            port_dialect: None,
+            outcomes: RefCell::default(),
             parameter_changes: RefCell::default(),
             is_remote: true,
             accepts_status_notices: true,
@@ -86,6 +92,8 @@ impl EventSender {
             events,
             meter: self.meter.clone(),
             client: None,
+            port_dialect: None,
+            outcomes: RefCell::default(),
             parameter_changes: RefCell::default(),
             is_remote: false,
             accepts_status_notices: self.accepts_status_notices,
@@ -99,9 +107,25 @@ impl EventSender {
         self.meter.caller()
     }
 
+    /// Adds a sentence about what the statement has done to its `Done`. It is no notice, because the
+    /// user need not act on it, unless the statement fails afterwards.
+    pub(super) fn add_outcome(&self, sentence: String) {
+        self.outcomes.borrow_mut().push(sentence);
+    }
+
+    /// Completes a `CREATE`. The dialect is in the text, because released clients reject unknown fields.
+    pub(super) async fn send_created(&self, text: String, dialect: Dialect) -> Result<(), ScriptError> {
+        self.send(Event::Done(format!("{text} Its dialect is {}.", dialect.name()))).await
+    }
+
     /// Sends an event. A row counts against `consumer_byte_rate`, and waits until the client is
     /// within its quotas.
-    pub(super) async fn send(&self, event: Event) -> Result<(), ScriptError> {
+    pub(super) async fn send(&self, mut event: Event) -> Result<(), ScriptError> {
+        match &mut event {
+            Event::Done(text) => text.extend(self.outcomes.take().iter().flat_map(|it| [" ", it.as_str()])),
+            Event::Error(_) | Event::Columns(_) => self.deferred.borrow_mut().extend(self.outcomes.take()),
+            _ => {}
+        }
         if self.is_remote && matches!(event, Event::Row(_) | Event::Retract(_) | Event::Values { .. }) {
             let throttle_time = self.meter.charge_bytes(QuotaType::BytesOut, || match &event {
                 Event::Values { row, .. } => consumed_bytes(row),

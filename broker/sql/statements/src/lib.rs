@@ -13,6 +13,7 @@ mod counts;
 mod create;
 mod cycles;
 mod define;
+mod dialects;
 mod drop;
 mod event_sender;
 mod explain;
@@ -383,12 +384,7 @@ async fn execute_statements(
                 action = settings::compile(server, &catalog, statement, &statement_settings, false)?.action;
             }
         }
-        if let Action::Create { definition, replaces: true, has_start_position: false, .. } = &action
-            && catalog.pipelines().any(|entry| entry.statement.name == definition.name)
-        {
-            // The pipeline continues at its offsets.
-            notices.retain(|notice| notice != compile::DEFAULT_START_NOTICE);
-        }
+        notices.extend(dialects::disagreement(&catalog, statement, &action, &statement_settings, out.port_dialect));
         for notice in notices.into_iter().filter(|_| out.accepts_status_notices) {
             out.send(Event::Notice(notice)).await?;
         }

@@ -13,7 +13,7 @@ use super::create::CreateAs;
 use super::define::kind_name;
 use super::readers::{Readers, format_mismatch};
 use super::stored::StoredStatement;
-use super::{Event, EventSender, Failure, ScriptError, boxed, migration};
+use super::{EventSender, Failure, ScriptError, boxed, migration};
 
 /// The remedy for incompatible state.
 const INCOMPATIBLE_STATE_REMEDY: &str = "use START FROM EARLIEST, LATEST, OFFSET or TIMESTAMP to recreate it";
@@ -57,7 +57,7 @@ pub(super) async fn pipeline(
     }
     notices.extend(stale_rows_notice(old, plan));
     readers.replace_with(pipelines, records, notices, out).await?;
-    out.send(Event::Done(format!("{kind} {name} is replaced and continues with its state."))).await
+    out.send_created(format!("{kind} {name} is replaced and continues with its state."), new.definition.dialect).await
 }
 
 /// The notice for a table whose conditions or expressions change. Its rows then differ from the result

@@ -11,8 +11,6 @@ import { isContinuous, isSetting, splitStatements } from "./syntax.js";
 
 /** Without `retractions`, a query that only groups would send its updates as new rows. */
 const SETTINGS = { retractions: "true", progress: "true", wait: "10 s" };
-/** Advice for the author of a query, which every chart of a dashboard would repeat. */
-const START_NOTICE = "Reading starts at EARLIEST;";
 const REPORT_INTERVAL_MS = 200;
 const BUSY_MS_MAX = 12;
 const MESSAGES_MAX = 100;
@@ -152,7 +150,6 @@ export class Run {
    * @param {string} text
    */
   #addMessage(isNotice, text) {
-    if (this.isDashboard && text.startsWith(START_NOTICE)) return;
     this.messages.push({ isNotice, text });
     this.omitted.messages += this.messages.splice(0, this.messages.length - MESSAGES_MAX).length;
   }

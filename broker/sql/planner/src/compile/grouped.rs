@@ -507,11 +507,5 @@ fn emit(
             grace_ms / 3_600_000
         ));
     }
-    if emit == Emit::Final && rules.has_kafka_streams_windows && !is_grace_given {
-        notices.push(
-            "EMIT FINAL: a window closes at its end, and rows that come later are late; GRACE PERIOD changes that."
-                .to_owned(),
-        );
-    }
     Ok(emit)
 }

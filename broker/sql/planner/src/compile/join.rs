@@ -112,8 +112,7 @@ pub(super) fn plan(
     let table_input = table_side(table, table_keys, &resolver.table_projection, session);
     let (join, columns) = join(clause, table_input, &resolver.stream_projection, keys, join_filter, values);
     let key_format = key_format_of(stream, &join.key);
-    let mut notices = Vec::new();
-    let source = source(query, stream, session, &mut notices);
+    let source = source(query, stream, session);
     let explode = stream_scope.exploded();
     let body = Body::Join(Box::new(join));
     let output = output_of(stream, body.fields(), false, key_format, session.rules(stream.dialect));
@@ -122,7 +121,7 @@ pub(super) fn plan(
     Ok(PlannedQuery {
         plan,
         columns,
-        notices,
+        notices: Vec::new(),
         windowed: false,
         max_future_ms: stream.max_future_ms,
         upstream_join: None,

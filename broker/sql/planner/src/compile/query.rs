@@ -17,10 +17,6 @@ use leat_values::value::Type;
 use sqlparser::ast::{self, SelectItem};
 use sqlparser::tokenizer::Location;
 
-/// The notice of a statement that has not chosen where it starts.
-pub const DEFAULT_START_NOTICE: &str =
-    "Reading starts at EARLIEST; SET 'auto.offset.reset'='latest' or START FROM changes it.";
-
 /// A compiled query whose output topic is not set yet.
 #[derive(Debug)]
 pub(super) struct PlannedQuery {
@@ -336,7 +332,7 @@ pub(super) fn plan_in_scope(
     } else {
         project(query, definition, &scope, &items, session)?
     };
-    let mut source = source(query, definition, session, &mut notices);
+    let mut source = source(query, definition, session);
     source.final_results_only = definition.has_final_results() && body.is_shuffled();
     let rules = session.rules(definition.dialect);
     let mut output = output_of(definition, body.fields(), has_window(&body), key_format, rules);
@@ -393,11 +389,8 @@ pub(super) fn prune_columns(plan: &mut Plan, definition: &Definition) -> Vec<lea
     prune(definition, &mut expressions)
 }
 
-pub(super) fn source(query: &Query, definition: &Definition, session: &Session, notices: &mut Vec<String>) -> Source {
-    let start = start_position(query.start.as_ref(), definition, session).unwrap_or_else(|| {
-        notices.push(DEFAULT_START_NOTICE.to_owned());
-        StartPosition::Earliest
-    });
+pub(super) fn source(query: &Query, definition: &Definition, session: &Session) -> Source {
+    let start = start_position(query.start.as_ref(), definition, session).unwrap_or(StartPosition::Earliest);
     Source {
         idle_keeps_empty_windows: !session.rules(definition.dialect).is_v1(),
         ..source_from(definition, start, session)

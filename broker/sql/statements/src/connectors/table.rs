@@ -57,7 +57,7 @@ pub(crate) async fn create(
     control::report_start(pipelines, name, warnings, out).await?;
     let verb = if declared.connector_kind().is_some_and(ConnectorKind::is_source) { "writes" } else { "reads" };
     let outcome = if replaces { "replaced" } else { "created" };
-    out.send(Event::Done(format!("Table {name} is {outcome}. Its connector {verb} topic {name}."))).await
+    out.send_created(format!("Table {name} is {outcome}. Its connector {verb} topic {name}."), definition.dialect).await
 }
 
 /// The connector keeps its topic and its position.

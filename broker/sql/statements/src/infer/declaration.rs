@@ -213,7 +213,8 @@ pub(crate) async fn add_columns(
                     let hint = if source.dialect == Dialect::Ksql && !has_dialect { DIALECT_HINT } else { "" };
                     let origin =
                         format!("The columns of {name} are inferred from {} of topic {topic}.{hint}", schema.extent);
-                    for notice in [origin].into_iter().chain(notice).chain(notices) {
+                    cx.out.add_outcome(origin);
+                    for notice in notice.into_iter().chain(notices) {
                         cx.out.send(Event::Notice(notice)).await?;
                     }
                     return Ok(Some(statement));

@@ -236,13 +236,8 @@ impl InferredStream {
             Err(failure) if failure.kind() == ErrorKind::AlreadyExists => return Ok(name.clone()),
             stored => stored?,
         }
-        let notice = format!(
-            "Stream {name} is created, with the columns inferred from {} of its topic. A pipeline writes records that \
-             do not fit them to the topic <output>-rejected. {}",
-            self.origin().unwrap_or_default(),
-            widening_hint(name)
-        );
-        cx.out.send(Event::Notice(notice)).await?;
+        let origin = self.origin().unwrap_or_default();
+        cx.out.add_outcome(format!("Stream {name} is created, with the columns inferred from {origin} of its topic."));
         Ok(name.clone())
     }
 }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use leat_metadata::ErrorKind;
-use leat_planner::compile::DEFAULT_START_NOTICE;
+use leat_planner::compile::{DIALECT_SETTING, Dialect};
 use leat_planner::sql::StatementKind;
 use leat_values::value::Value;
 use tokio::task::JoinHandle;
@@ -134,7 +134,6 @@ impl Execution {
             }
             Event::Changelog if has_op => None,
             Event::Changelog | Event::Retract(_) => return Err(Failure::stale_plan()),
-            Event::Notice(text) if text == DEFAULT_START_NOTICE => Some(Output::Info(text)),
             Event::Notice(text) => Some(Output::Notice(text)),
             // In PostgreSQL, this statement would run only once.
             Event::Done(text) if matches!(syntax, StatementKind::InsertSelect { .. }) => Some(Output::Notice(text)),
@@ -142,6 +141,9 @@ impl Execution {
             Event::Writes(writes) => Some(Output::Writes(writes)),
             Event::Parameter { name, value, is_local } => Some(Output::Parameter { name, value, is_local }),
             Event::Setting(name, value) => {
+                if name == DIALECT_SETTING {
+                    self.connection.0.confirms_dialect.set(value.as_deref() == Some(Dialect::Postgres.name()));
+                }
                 let mut all = self.connection.settings();
                 settings::set(&mut all, &name, value.as_ref());
                 self.connection.set_settings(all);

@@ -12,7 +12,7 @@ mod rows;
 mod slots;
 mod statement;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use leat_admin::Meter;
 use leat_admin::authentication::Session;
 use leat_config::Overrides;
 use leat_metadata::ErrorKind;
-use leat_planner::compile::{ClientInfo, DIALECT_SETTING, ResultType, ZONE_SETTING};
+use leat_planner::compile::{ClientInfo, DIALECT_SETTING, Dialect, ResultType, ZONE_SETTING};
 use leat_sql_catalog::Lineage;
 use leat_sql_runtime::Pipelines;
 use leat_values::postgres::PgType;
@@ -53,6 +53,8 @@ struct Shared {
     client: RefCell<Arc<ClientInfo>>,
     /// Replaced by each change.
     settings: RefCell<Rc<Overrides>>,
+    /// Whether the last `SET 'dialect'` has named the default.
+    confirms_dialect: Cell<bool>,
     recent_plan: RefCell<Option<RecentPlan>>,
 }
 
@@ -72,6 +74,7 @@ impl Connection {
             meter,
             client,
             settings,
+            confirms_dialect: Cell::new(false),
             recent_plan: RefCell::default(),
         }));
         connection.reset_settings();
@@ -178,6 +181,7 @@ impl Connection {
         let (sender, events) = mpsc::channel(BUFFERED_EVENTS_MAX);
         let mut out = EventSender::new(sender, self.0.meter.clone());
         out.client = Some(self.client());
+        out.port_dialect = (!self.0.confirms_dialect.get()).then_some(Dialect::Postgres);
         (out, events)
     }
 }

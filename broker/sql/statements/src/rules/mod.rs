@@ -164,8 +164,9 @@ fn with_version_2(settings: &Overrides) -> Overrides {
     settings
 }
 
-/// The notice for a statement of version 3 whose records differ from those of version 2. A query
-/// never gets one: released clients take a notice of a pull query for a timeout.
+/// The notice for a statement of version 3 whose records differ from those of version 2, on a cluster
+/// that has statements of earlier versions. A query never gets one:
+/// released clients take a notice of a pull query for a timeout.
 pub(super) fn difference_notice(
     authorizer: &SqlAuthorizer<'_>,
     catalog: &Catalog,
@@ -173,6 +174,7 @@ pub(super) fn difference_notice(
     settings: &Overrides,
     action: &Action,
 ) -> Option<String> {
+    catalog.visible().find(|entry| rules_version(&entry.statement.settings) < GRAPH_RULES_VERSION)?;
     let (image, session) = (authorizer.server.image(), Session::from_settings(settings.clone()));
     let partition_count =
         |name: &str| image.topic(name).filter(|_| authorizer.can_describe(name)).map(|topic| topic.partition_count());

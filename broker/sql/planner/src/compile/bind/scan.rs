@@ -6,7 +6,7 @@ use super::relation::{Record, Relation, WindowResults, column_of};
 use super::time::{Time, WindowColumns};
 use super::{Binder, Context, STATEMENT};
 use crate::compile::catalog::{Definition, Dialect, SourceKind};
-use crate::compile::query::{DEFAULT_START_NOTICE, source_from, start_position};
+use crate::compile::query::{source_from, start_position};
 use crate::compile::schemas::{Part, TYPE_COLUMN};
 use crate::compile::scope::{PSEUDO_COLUMNS, Scope, TypedExpr};
 use crate::compile::source::PROCTIME_IDLE_TIMEOUT_MS;
@@ -321,11 +321,7 @@ impl Binder<'_> {
             } else if is_bounded || self.is_materialized_view {
                 site.start.clone()
             } else {
-                let start = start_position(site.start.as_ref(), &site.definition, self.session);
-                if start.is_none() {
-                    self.notice(DEFAULT_START_NOTICE.to_owned());
-                }
-                start
+                start_position(site.start.as_ref(), &site.definition, self.session)
             };
             let follows_source = self.is_materialized_view;
             if follows_source
