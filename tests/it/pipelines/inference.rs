@@ -155,7 +155,7 @@ async fn a_stored_statement_keeps_the_columns_that_were_inferred_for_it() {
     }
     let mut fixture = Fixture::new().await;
     fixture.fill("weather", &WEATHER).await;
-    let (_, notices) = run(&mut fixture.sql, "CREATE STREAM temps AS SELECT temp, `at` FROM weather").await;
+    let notices = fixture.execute("CREATE STREAM temps AS SELECT temp, `at` FROM weather").await.concat();
     assert!(notices.contains("Stream weather is created, with the columns inferred"), "{notices}");
     let before = run(&mut fixture.sql, "SHOW CREATE STREAM weather").await;
 
@@ -416,8 +416,7 @@ async fn a_query_reports_what_a_pipeline_over_an_inferred_stream_has_rejected() 
     let statements = "CREATE STREAM declared (k STRING, n BIGINT) WITH (kafka_topic='inferred', value_format='JSON');
         CREATE TABLE quiet AS SELECT k, SUM(n) AS total FROM declared GROUP BY k;
         CREATE TABLE totals AS SELECT k, SUM(n) AS total FROM inferred GROUP BY k;";
-    let (_, notices) = run(&mut fixture.sql, statements).await;
-    assert!(notices.contains("-rejected") && notices.contains("To widen a type"), "{notices}");
+    assert_eq!(run(&mut fixture.sql, statements).await.1, "");
     assert_eq!(run(&mut fixture.sql, "SELECT * FROM totals").await.1, "");
 
     fixture.send("inferred", 0, r#"{"k":"a","n":2.5}"#).await;

@@ -36,6 +36,20 @@ fn documents_that_are_compared_as_text_get_a_notice() {
 }
 
 #[test]
+fn a_view_warns_of_a_source_of_another_dialect_unless_the_session_has_chosen_one() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.check(&[
+        ("CREATE STREAM s (n INT) WITH (kafka_topic='s', value_format='JSON', partitions=1)", "C CREATE STREAM; Z I"),
+        ("CREATE TABLE t (n INT PRIMARY KEY)", "C CREATE TABLE; Z I"),
+        ("CREATE VIEW a AS SELECT n FROM t", "C CREATE VIEW; Z I"),
+        ("CREATE VIEW b AS SELECT n FROM s", "N 01000; C CREATE VIEW; Z I"),
+        ("SET 'dialect' = 'postgresql'", "C SET; Z I"),
+        ("CREATE VIEW c AS SELECT n FROM s", "C CREATE VIEW; Z I"),
+    ]);
+}
+
+#[test]
 fn times_follow_the_zone_of_the_session() {
     check_script(include_str!("types/zones.sql"));
 }

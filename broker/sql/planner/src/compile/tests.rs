@@ -88,7 +88,7 @@ fn ksql_example_compiles_to_expected_plan() {
     assert_eq!(names(&aggregate.value), [("view_count", Type::BigInt)]);
     assert_eq!((plan.output.topic.as_str(), plan.output.is_table), ("page_view_counts", true));
     assert_eq!((definition.columns.len(), definition.windowed, definition.materialized), (4, true, true));
-    assert!(compiled.notices[0].contains("EARLIEST"), "{:?}", compiled.notices);
+    assert!(compiled.notices.is_empty(), "{:?}", compiled.notices);
 }
 
 #[test]

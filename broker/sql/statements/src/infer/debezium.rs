@@ -29,9 +29,7 @@ pub(super) async fn add_columns(
     let topic = &inference.definition.topic;
     let inferred = sample::inspect(cx, topic, debezium::infer).await?;
     let Some(InferredTable { columns, key, has_schema, with_defaults }) = inferred else { return Ok(None) };
-    let origin =
-        format!("{} of topic {topic}", if has_schema { "the schema in the latest event" } else { "the events" });
-    let (text, mut notices) = inference.declare(&columns, &key, &origin).map_err(Failure::from)?;
+    let (text, mut notices) = inference.declare(&columns, &key).map_err(Failure::from)?;
     notices.extend((!has_schema).then(|| NO_SCHEMA_NOTICE.to_owned()));
     if !with_defaults.is_empty() {
         notices.push(format!(

@@ -58,7 +58,7 @@ impl<'a> ColumnInference<'a> {
         })
     }
 
-    /// The text of the statement with its columns, and a notice for each schema that they come from.
+    /// The text of the statement with its columns, and notices about what they lack.
     /// `None` if a key's subject does not exist, and nothing else is missing.
     ///
     /// # Errors
@@ -74,6 +74,7 @@ impl<'a> ColumnInference<'a> {
             return Ok(Some(declaration));
         }
         let (mut columns, mut options, mut notices) = ([Vec::new(), Vec::new()], Vec::new(), Vec::new());
+        let mut is_inferred = false;
         for (part, format) in Part::ALL.into_iter().zip(self.formats) {
             let Some(format) = format else { continue };
             let selected = part.of(&self.definition.schemas).full_name.as_deref();
@@ -116,13 +117,9 @@ impl<'a> ColumnInference<'a> {
                 }
                 notices.extend(types.notice(&self.definition.topic));
             }
-            notices.push(format!(
-                "The {} columns of {} are inferred from {origin}.",
-                part.name(),
-                self.definition.name
-            ));
+            is_inferred = true;
         }
-        if notices.is_empty() {
+        if !is_inferred {
             return Ok(None);
         }
         Ok(Some((sql::with_columns(&self.statement.text, &columns[0], &columns[1], &options)?, notices)))

@@ -33,19 +33,14 @@ impl<'a> ChangelogInference<'a> {
         applies.then_some(ChangelogInference { statement, define, definition })
     }
 
-    /// Declares these columns, which come from `origin`. `key` has the fields of the records' keys.
+    /// Declares these columns. `key` has the fields of the records' keys.
     ///
     /// # Errors
     /// The statement has no options.
-    pub fn declare(
-        &self,
-        fields: &[(String, LogicalType)],
-        key: &[String],
-        origin: &str,
-    ) -> Result<Declaration, Error> {
+    pub fn declare(&self, fields: &[(String, LogicalType)], key: &[String]) -> Result<Declaration, Error> {
         let name = &self.definition.name;
         let mut columns: Vec<String> = fields.iter().map(|(name, it)| column_text(name, it)).collect();
-        let mut notices = vec![format!("The columns of {name} are inferred from {origin}.")];
+        let mut notices = Vec::new();
         if self.define.primary_key.is_empty() {
             // A transformation can add fields to the key, without which it is not unique.
             let is_column = |name: &String| fields.iter().any(|field| field.0 == *name);
@@ -53,7 +48,6 @@ impl<'a> ChangelogInference<'a> {
             if !key.is_empty() && key.iter().all(is_column) && listed.is_none_or(|it| it == key.join(";")) {
                 let key = Vec::from_iter(key.iter().map(|name| quote_identifier(name))).join(", ");
                 columns.push(format!("PRIMARY KEY ({key}) NOT ENFORCED"));
-                notices.push(format!("Its primary key is that of the records: {key}."));
             } else {
                 notices.push(format!(
                     "The records' keys give {name} no primary key, so updates and deletions need the whole old row. \
@@ -77,6 +71,6 @@ impl<'a> ChangelogInference<'a> {
         let Some((_, LogicalType::Struct(row))) = after else { return Ok(None) };
         // The author may have no permission for the subject of the keys.
         let key = Vec::from_iter(fields(Part::Key).unwrap_or_default().into_iter().map(|(name, _)| name));
-        Ok(Some(self.declare(&row, &key, &format!("the latest schema of subject {}", subject(Part::Value)))?))
+        Ok(Some(self.declare(&row, &key)?))
     }
 }
