@@ -67,6 +67,7 @@ mod windowed_source;
 pub use aggregate::AGGREGATE_FUNCTIONS as AGGREGATES;
 pub use aliases::{ALIAS_PREFIX, Aliases};
 pub use assert::RowAssertion;
+pub(crate) use call::is_listed_function;
 pub use catalog::{
     Bound, COUNTS_COLUMNS, COUNTS_SUFFIX, Catalog, Definition, DefinitionColumn, Dialect, SourceKind, is_hidden_column,
 };
@@ -79,7 +80,6 @@ pub use leat_plan::JOINED_SUFFIX;
 pub use logical::{RELEASED_TYPES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
 pub use operators_table::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, operator_rows};
 pub use parameters::infer_parameters;
-pub use query::DEFAULT_START_NOTICE;
 pub use result_encoder::ResultEncoder;
 pub use result_type::ResultType;
 pub use rule_table::{BareDecimal, ColumnNames, RuleTable};

@@ -14,7 +14,7 @@ use super::column::narrow_type;
 use super::json;
 use super::operand::{Kind, Operand, constant};
 use crate::compile::logical::conform;
-use crate::compile::logical::encoded::unmarked;
+use crate::compile::logical::encoded;
 use crate::compile::logical::lineage::Lineage;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
@@ -40,7 +40,7 @@ pub(in crate::compile) fn with_type(name: &str, value: Expr, logical_type: Logic
 }
 
 pub(in crate::compile) fn logical_type(value: &TypedExpr, resolver: &dyn Resolver) -> LogicalType {
-    narrow_type(&value.expr).unwrap_or_else(|| unmarked(&resolver.hint(&value.expr)).refine(&value.data_type))
+    narrow_type(&value.expr).unwrap_or_else(|| encoded::unmarked(&resolver.hint(&value.expr)).refine(&value.data_type))
 }
 
 pub(in crate::compile) fn pg_type(value: &TypedExpr, resolver: &dyn Resolver) -> PgType {
@@ -48,7 +48,7 @@ pub(in crate::compile) fn pg_type(value: &TypedExpr, resolver: &dyn Resolver) ->
 }
 
 pub(in crate::compile) fn result_type(field: &Field, lineage: &Lineage) -> ResultType {
-    let result = ResultType::from(unmarked(&lineage.expr(&field.expr)).refine(&field.data_type));
+    let result = ResultType::from(encoded::unmarked(&lineage.expr(&field.expr)).refine(&field.data_type));
     match (&field.expr, narrow_type(&field.expr)) {
         (Expr::Call(function, ..), _) if function.name() == "INTERVAL_OUTPUT" => result.with_pg_type(PgType::INTERVAL),
         (_, Some(narrow)) => result.with_pg_type(PgType::of(&narrow)),
@@ -74,7 +74,7 @@ pub(in crate::compile) fn marked_like(copy: TypedExpr, original: &Expr, resolver
     let unchecked = |it: &LogicalType| {
         if matches!(it, LogicalType::Uuid | LogicalType::SmallInt) { PgType::of(it).exactly(None) } else { it.clone() }
     };
-    match unmarked(&resolver.hint(original)).refine(&copy.data_type).map_scalars(&unchecked) {
+    match encoded::unmarked(&resolver.hint(original)).refine(&copy.data_type).map_scalars(&unchecked) {
         plain if plain.is_plain() => copy,
         logical_type => TypedExpr::new(conform(copy.expr, logical_type), copy.data_type),
     }
