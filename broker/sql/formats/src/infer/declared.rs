@@ -37,8 +37,21 @@ pub(super) fn declarable(declared: LogicalType, depth: usize) -> LogicalType {
     }
 }
 
+/// Like [`observe`], but returns false instead of turning the whole type into a string.
+pub(super) fn try_observe(declared: &mut LogicalType, value: &RawValue) -> bool {
+    use LogicalType::{Array, Map, Null, String, Struct};
+    let previous = match (&*declared, value.get().bytes().next()) {
+        (Null | String, _) | (_, Some(b'n')) | (Array(_), Some(b'[')) | (Map(..) | Struct(_), Some(b'{')) => None,
+        _ => Some(declared.clone()),
+    };
+    observe(declared, value);
+    let Some(previous) = previous.filter(|_| *declared == String) else { return true };
+    *declared = previous;
+    false
+}
+
 /// Widens a type to hold a JSON value.
-pub(super) fn observe(declared: &mut LogicalType, value: &RawValue) {
+fn observe(declared: &mut LogicalType, value: &RawValue) {
     let json = value.get();
     let members = || serde_json::from_str::<Members<'_>>(json).map(|members| members.0).unwrap_or_default();
     match (&mut *declared, json.bytes().next()) {

@@ -1,5 +1,5 @@
 //! Infers the types of keys and values from a sample. The readers accept every sampled value of a
-//! column as the type that is inferred for it, without losing digits.
+//! column as the type that is inferred for it, without losing digits, except for rare outliers.
 
 mod declared;
 mod shape;
@@ -68,6 +68,8 @@ pub struct ValueProfile {
     fields: Fields,
     /// The types that headers declare, widened to hold the values.
     declared: BTreeMap<String, LogicalType>,
+    /// For each of those, the number of values that only a string could hold too.
+    misfit_counts: BTreeMap<String, u32>,
     /// The same types, as the headers have them.
     declarations: BTreeMap<String, Vec<LogicalType>>,
     /// A header was ignored for its size.
@@ -96,8 +98,10 @@ impl ValueProfile {
             && let Ok(Members(members)) = serde_json::from_slice(value)
         {
             for (JsonString(name), value) in members {
-                if let Some(logical_type) = self.declared.get_mut(&*name) {
-                    declared::observe(logical_type, value);
+                if let Some(logical_type) = self.declared.get_mut(&*name)
+                    && !declared::try_observe(logical_type, value)
+                {
+                    *self.misfit_counts.entry(name.into_owned()).or_default() += 1;
                 }
             }
         }
@@ -148,14 +152,23 @@ impl ValueProfile {
 
     /// The type that headers declare for a column, which takes the place of the one in its schema.
     pub fn declared_type(&self, name: &str) -> Option<LogicalType> {
-        let (declared, other) = (self.declared.get(name)?, self.undeclared.get(name));
+        let (declared, other) = (self.widened_type(name)?, self.undeclared.get(name));
         Some(declarable(common_type(declared, &other.map_or(LogicalType::Null, Shape::logical_type)), 0))
+    }
+
+    /// A declared type that holds all values but outliers.
+    fn widened_type(&self, name: &str) -> Option<&LogicalType> {
+        match self.misfit_counts.get(name).zip(self.fields.get(name)) {
+            Some((&count, shape)) if !shape.are_outliers(count) => Some(&LogicalType::String),
+            _ => self.declared.get(name),
+        }
     }
 
     /// The columns whose records may not all be in one form, each with a type that only some declare.
     pub fn conflicts(&self) -> Vec<(&str, &LogicalType)> {
         let mut conflicts = Vec::new();
-        for ((name, declarations), widened) in self.declarations.iter().zip(self.declared.values()) {
+        for (name, declarations) in &self.declarations {
+            let Some(widened) = self.widened_type(name) else { continue };
             let other = self.undeclared.get(name).map_or(LogicalType::Null, Shape::logical_type);
             let is_partial = self.starts_without_header || other != LogicalType::Null;
             let common = common_type(widened, &other).data_type();
@@ -178,7 +191,9 @@ impl ValueProfile {
         if self.value_count == 0 {
             ValueSchema::Empty
         } else if is_enough(self.object_count) && self.fields.len() > 0 {
-            ValueSchema::Objects(self.fields.types())
+            let mut fields = self.fields.clone();
+            fields.forget_outliers();
+            ValueSchema::Objects(fields.types())
         } else if is_enough(self.text_count) {
             ValueSchema::Text
         } else {

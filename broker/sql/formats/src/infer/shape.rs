@@ -39,6 +39,15 @@ const DECIMAL: u16 = 1 << 10;
 /// A timestamp that needs more than milliseconds.
 const TIMESTAMP_MICROS: u16 = 1 << 11;
 
+/// The groups of kinds that have a common type other than a string.
+const FAMILIES: [u16; 5] = [
+    BOOLEAN,
+    INTEGER | LONG_INTEGER | INEXACT_AS_DOUBLE | FRACTION | DECIMAL,
+    DATE | TIMESTAMP | TIMESTAMP_MICROS,
+    ARRAY,
+    OBJECT,
+];
+
 /// The most digits that numbers have before and after the point.
 #[derive(Debug, Default, Clone, Copy)]
 struct Digits {
@@ -73,6 +82,11 @@ impl Digits {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Shape {
     kinds: u16,
+    /// The kinds in the examples of headers, which stand for many values.
+    declared_kinds: u16,
+    /// The number of values other than null, and that of each of the [`FAMILIES`].
+    value_count: u32,
+    family_counts: [u32; FAMILIES.len()],
     digits: Digits,
     element: Option<Box<Shape>>,
     fields: Fields,
@@ -80,13 +94,9 @@ pub(super) struct Shape {
 
 impl Shape {
     pub(super) fn observe(&mut self, value: &RawValue, depth: usize) {
-        // Nothing makes a string anything else.
-        if self.kinds & TEXT != 0 {
-            return;
-        }
         let json = value.get();
-        self.kinds |= match json.as_bytes().first() {
-            None | Some(b'n') => 0,
+        let kind = match json.as_bytes().first() {
+            None | Some(b'n') => return,
             Some(b't' | b'f') => BOOLEAN,
             Some(b'"') => string_kind(json),
             Some(b'[' | b'{') if depth >= DEPTH_MAX => TEXT,
@@ -97,6 +107,27 @@ impl Shape {
                 number_kind(json)
             }
         };
+        self.kinds |= kind;
+        self.value_count += 1;
+        if let Some(family) = FAMILIES.iter().position(|family| family & kind != 0) {
+            self.family_counts[family] += 1;
+        }
+    }
+
+    /// Whether so few of the values do not decide the type: up to 1 %, or one among at least ten.
+    pub(super) fn are_outliers(&self, count: u32) -> bool {
+        count <= (self.value_count / 100).max(u32::from(self.value_count >= 10))
+    }
+
+    fn forget_outliers(&mut self) {
+        let is_dominant = |&count: &u32| count > 0 && self.are_outliers(self.value_count - count);
+        if let Some(family) = self.family_counts.iter().position(is_dominant) {
+            self.kinds &= FAMILIES[family] | self.declared_kinds;
+        }
+        if let Some(element) = &mut self.element {
+            element.forget_outliers();
+        }
+        self.fields.forget_outliers();
     }
 
     fn observe_elements(&mut self, json: &str, depth: usize) -> Option<()> {
@@ -109,6 +140,7 @@ impl Shape {
 
     pub(super) fn merge(&mut self, other: &Shape) {
         self.kinds |= other.kinds;
+        self.declared_kinds |= other.declared_kinds;
         if let Some(element) = &other.element {
             self.element.get_or_insert_default().merge(element);
         }
@@ -124,6 +156,7 @@ impl Shape {
             (FRACTION, None) => self.digits = Digits::DOUBLE,
             _ => {}
         }
+        self.declared_kinds = self.kinds;
         if let Some(element) = &mut self.element {
             element.declare(&types[0]);
         }
@@ -248,6 +281,11 @@ impl Fields {
         for (name, shape) in &mut self.shapes {
             shape.declare(&types[name.as_str()]);
         }
+    }
+
+    /// Keeps, at all depths, only the kinds that nearly all values have, if there are such.
+    pub(super) fn forget_outliers(&mut self) {
+        self.shapes.iter_mut().for_each(|(_, shape)| shape.forget_outliers());
     }
 
     /// Most objects have their members in the same order, so `position` usually saves the lookup.

@@ -122,3 +122,29 @@ fn a_declared_type_changes_only_for_what_contradicts_it() {
         assert!(profile.is_described() && profile.untyped_fields().is_empty());
     }
 }
+
+#[test]
+fn outliers_do_not_change_a_type() {
+    let (date, declared) = (r#""2025-01-15""#, r#""columns":{"a":"TINYINT"}"#);
+    for (header, (usual, usual_count), (odd, odd_count), expected) in [
+        ("", (date, 9), (r#""""#, 1), "DATE"),
+        ("", (date, 8), (r#""""#, 1), "STRING"),
+        ("", ("1", 297), ("{}", 3), "BIGINT"),
+        ("", ("1", 296), ("{}", 4), "STRING"),
+        ("", ("1", 300), ("0.5", 1), "DOUBLE"),
+        ("", ("null", 300), ("true", 1), "BOOLEAN"),
+        ("", (r#"{"b":[1]}"#, 20), (r#"{"b":["x"]}"#, 1), "STRUCT<b ARRAY<BIGINT>>"),
+        (r#""example":{"a":""}"#, (date, 300), (r#""x""#, 1), "STRING"),
+        (declared, ("1", 20), (r#""x""#, 1), "TINYINT"),
+        (declared, ("1", 20), (r#""x""#, 2), "STRING"),
+    ] {
+        let mut profile = ValueProfile::default();
+        profile.observe_header(format!(r#"{{"value_bytes":0,{header}}}"#).as_bytes(), b"");
+        for value in [vec![odd; odd_count], vec![usual; usual_count]].concat() {
+            profile.observe(format!(r#"{{"a":{value}}}"#).as_bytes());
+        }
+        let ValueSchema::Objects(fields) = profile.schema() else { panic!("no objects") };
+        let inferred = profile.declared_type("a").map_or_else(|| fields[0].1.to_string(), |it| it.to_string());
+        assert_eq!(inferred, expected, "{usual_count} of {usual}, {odd_count} of {odd}");
+    }
+}
