@@ -92,6 +92,9 @@ fn sql_counts_the_loaded_rows_by_day() {
         "-- by day\rSELECT CAST(at AS DATE) AS d, COUNT(*) AS n FROM visits GROUP BY CAST(at AS DATE) ORDER BY d;\r";
     let counts = run(&["sql", "-o", "csv", "--file", &load.file("query.sql", query)]).ok();
     assert_eq!(counts, "d,n\n2013-01-15,2\n2013-01-16,1\n");
+    let in_new_york = "SET 'dialect' = 'postgresql'; SET 'postgresql.timezone' = 'America/New_York';
+                       SELECT EXTRACT(HOUR FROM MIN(at))::int AS h FROM visits";
+    assert_eq!(run(&["sql", "-o", "csv", "-e", in_new_york]).ok(), "h\n8\n");
 }
 
 #[test]

@@ -132,6 +132,10 @@ impl Moment {
         Moment { datetime: Offset::UTC.to_datetime(timestamp), offset: Some(Offset::UTC), has_time: true }
     }
 
+    pub(super) fn has_offset(self) -> bool {
+        self.offset.is_some()
+    }
+
     /// Places a time without an offset in `zone`.
     pub(super) fn in_zone(self, zone: Option<&TimeZone>) -> Moment {
         let zoned = zone.filter(|_| self.offset.is_none()).and_then(|zone| zone.to_zoned(self.datetime).ok());

@@ -113,6 +113,8 @@ pub(super) struct TimeDetails {
     pub(super) first_leap_second: Option<Example>,
     /// Whether a time is more precise than a millisecond.
     pub(super) has_micros: bool,
+    /// Whether a time has an offset, or gets one from `--time-zone`.
+    pub(super) has_instants: bool,
     pub(super) first_nanos: Option<Example>,
 }
 
@@ -136,6 +138,7 @@ impl TimeDetails {
         if text.contains(":60") {
             remember(&mut self.first_leap_second, text, at);
         }
+        self.has_instants |= moment.has_offset() || parser.zone.is_some();
         self.has_micros |= moment.subsec_nanos() % 1_000_000 != 0;
         if moment.subsec_nanos() % 1_000 != 0 {
             remember(&mut self.first_nanos, text, at);
@@ -246,6 +249,7 @@ impl Profile {
         if moment.subsec_nanos() % 1_000 != 0 && self.times.first_nanos.is_none() {
             return false;
         }
+        self.times.has_instants |= moment.has_offset();
         self.times.has_micros |= moment.subsec_nanos() % 1_000_000 != 0;
         for tally in &mut self.moments.tallies {
             tally.fits += 1;

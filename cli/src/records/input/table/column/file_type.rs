@@ -105,7 +105,7 @@ impl Column {
         }
     }
 
-    /// Text does not say whether its times are instants, so they are what `known` is.
+    /// A column that a file declares as local stays so beside text.
     fn detected_type_beside(&self, known: &LogicalType) -> LogicalType {
         match (self.detected_type(), is_local(known)) {
             (LogicalType::Timestamp, true) => LogicalType::LocalTimestamp,
@@ -122,8 +122,12 @@ impl Column {
             Type::Double { .. } => LogicalType::Double,
             Type::Decimal { digits, .. } => digits.logical_type(),
             Type::Date { .. } => LogicalType::Date,
-            Type::Timestamp { .. } if self.profile.times.has_micros => LogicalType::TimestampMicros,
-            Type::Timestamp { .. } => LogicalType::Timestamp,
+            Type::Timestamp { .. } => match (self.profile.times.has_instants, self.profile.times.has_micros) {
+                (true, true) => LogicalType::TimestampMicros,
+                (true, false) => LogicalType::Timestamp,
+                (false, true) => LogicalType::LocalTimestampMicros,
+                (false, false) => LogicalType::LocalTimestamp,
+            },
             Type::Time => LogicalType::Time,
             Type::Interval => LogicalType::Interval,
             Type::Varchar | Type::FromFile => LogicalType::String,
@@ -157,7 +161,7 @@ impl Column {
             || match self.data_type {
                 Type::Map | Type::Time | Type::Interval => true,
                 Type::Double { .. } => self.profile.has_non_finite,
-                Type::Timestamp { .. } => self.profile.times.has_micros,
+                Type::Timestamp { .. } => self.detected_type() != LogicalType::Timestamp,
                 _ => self.fields.iter().chain(self.element.as_deref()).any(Column::needs_declaration),
             }
     }
