@@ -1,7 +1,7 @@
 //! What queries return: final rows, retractions, exact decimals, and every row of a table.
 
+use leat_client::ProducerRecord;
 use leat_client::sql::{ChangeEvent, Event, Sql};
-use leat_client::{ProducerRecord, partition_for_key};
 use serde_json::json;
 
 use super::{Fixture, expect_rows, kafka, upsert_kafka};
@@ -98,21 +98,24 @@ async fn a_key_in_several_partitions_has_its_newest_row() {
     fixture
         .execute("CREATE TABLE stock (id STRING PRIMARY KEY, n INT) WITH (kafka_topic='stock', value_format='JSON', partitions=2);")
         .await;
-    let home = |key: &str| i32::try_from(partition_for_key(key.as_bytes(), 2)).expect("small");
     let now_ms = std::time::UNIX_EPOCH.elapsed().expect("a time").as_millis() as i64;
     let records = [
         [("first", 0, 2, Some(1)), ("first", 1, 1, Some(0))],
         [("second", 0, 1, Some(0)), ("second", 1, 2, Some(1))],
         [("deleted", 0, 2, None), ("deleted", 1, 1, Some(0))],
         [("restored", 0, 2, Some(1)), ("restored", 1, 1, None)],
-        [("tied", home("tied"), 1, Some(1)), ("tied", 1 - home("tied"), 1, Some(0))],
+        [("tied", 1, 1, Some(1)), ("tied", 0, 1, Some(0))],
+        [("u", 0, 1, Some(0)), ("u", 1, 1, Some(1))],
+        [("v", 0, 1, Some(1)), ("v", 1, 1, None)],
+        [("w", 0, 1, None), ("w", 1, 1, Some(1))],
     ];
     for (key, partition, ms, n) in records.into_iter().flatten() {
         let record = ProducerRecord::to("stock").key(key).partition(partition).timestamp(now_ms + ms);
         fixture.produce(if let Some(n) = n { record.value(json!({ "n": n }).to_string()) } else { record }).await;
     }
-    let rows = json!([["first", 1], ["restored", 1], ["second", 1], ["tied", 1]]);
+    let rows = json!([["first", 1], ["restored", 1], ["second", 1], ["tied", 1], ["u", 1], ["v", 1], ["w", 1]]);
     assert_eq!(json!(fixture.rows("SELECT * FROM stock;").await), rows);
+    assert_eq!(json!(fixture.rows("SELECT * FROM stock ORDER BY id;").await), rows);
     assert!(fixture.rows("SELECT * FROM stock WHERE id = 'deleted';").await.is_empty());
     fixture.stop();
 }

@@ -33,4 +33,4 @@ pub use self::failure::{key_rejection, query_failure, side_header, side_state, s
 pub use self::graph_stage::{DecodedEntry, GraphStage, RunOutcome, ScanDecoder, StageConfig};
 pub use self::graph_stage::{StageMigration, StageUpgrade};
 pub use self::local::{LocalConfig, LocalGraph, ScanInput};
-pub use self::operators::decode_result;
+pub use self::operators::{decode_result, upsert_rank};

@@ -42,6 +42,7 @@ pub(crate) use self::over::Histories;
 pub(crate) use self::over::migration::LinearHistory;
 pub(crate) use self::sleep::requested_delay;
 pub(crate) use self::upsert_order::Version;
+pub use self::upsert_order::upsert_rank;
 
 use leat_plan::PlanError;
 use leat_plan::graph::{NodeKind, Recursion};

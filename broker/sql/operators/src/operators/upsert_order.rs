@@ -43,6 +43,12 @@ impl Version {
     }
 }
 
+/// Of a key's records in several partitions, the one with the highest rank wins. At equal times that
+/// is a row rather than a deletion, which is how a key moves, and then the row of the highest partition.
+pub fn upsert_rank(time: i64, is_row: bool, partition: i64) -> impl Ord {
+    (time, is_row.then_some(partition))
+}
+
 /// Whether two partitions have different rows of a key with the same time, so that readers may disagree.
 pub(super) fn is_tie(current: Option<(Version, &[u8])>, (new, row): (Version, Option<&[u8]>)) -> bool {
     let (Some((old, old_row)), Some(row)) = (current, row) else { return false };
@@ -102,9 +108,8 @@ impl UpsertOrder {
         Ok(Some(Version::decode(&mut Reader::new(&self.value))?))
     }
 
-    /// Orders an upsert, which has no row if it is a deletion. At equal times a row wins over a
-    /// deletion, which is how a key moves to another partition. Between rows of the initial contents
-    /// the higher partition wins, so that all readers agree, and afterwards the new row.
+    /// Orders an upsert, which has no row if it is a deletion. Partitions decide only between rows of
+    /// the initial contents. Afterwards the new row wins a tie.
     pub(super) fn apply(
         &mut self,
         state: &mut Store,
@@ -115,7 +120,8 @@ impl UpsertOrder {
     ) -> Result<Latest, StageError> {
         let group = self.deletions.group(key);
         let ranks_partitions = self.expiry.is_some() && !progress.is_loaded;
-        let rank = |it: Version, is_row: bool| (it.time, is_row, (is_row && ranks_partitions).then_some(it.partition));
+        let rank =
+            |it: Version, is_row: bool| upsert_rank(it.time, is_row, if ranks_partitions { it.partition } else { 0 });
         let latest = self.latest(state, key, current.map(|(version, _)| version))?;
         if let Some(latest) = latest.filter(|latest| latest.partition != new.partition) {
             let loses = rank(latest, current.is_some()) > rank(new, row.is_some());

@@ -37,7 +37,7 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
     let columns = KeyColumns::new(&pull.key_source());
     let (topic, all) = (require(&image, &pull.table.topic)?, key_range(pipelines, pull, columns.as_ref()));
     let warnings = Warnings::default();
-    let new_rows = |range: KeyRange| TableRows::new(pipelines, pull, topic.partitions.len(), range, &warnings);
+    let new_rows = |range: KeyRange| TableRows::new(pipelines, pull, range, &warnings);
     let first_rows = Box::new(new_rows(KeyRange { keys_max: first_keys(pull), ..all.clone() })?);
     let (mut scan, format) = (TableScan::open(pipelines, topic).await?, RowFormat::Table(pull.encoder()));
     out.send(Event::Columns(format.columns())).await?;

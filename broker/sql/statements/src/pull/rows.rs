@@ -1,13 +1,13 @@
 //! Reduces the records of a table to its rows, in a state store, which sorts and spills them.
 //!
-//! Writers with different partitioners put a key into several partitions. Then the latest timestamp
-//! wins, and among equal ones the partition to which pipelines write the key.
+//! Writers with different partitioners put a key into several partitions. Then
+//! [`leat_operators::upsert_rank`] decides, as in a graph.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use leat_formats::schema::VisibleSchemas;
-use leat_formats::{Decoder, RecordInput, Warning, Warnings};
+use leat_formats::{Decoder, Warning, Warnings};
 use leat_operators::stage::{Emission, StageError};
 use leat_planner::compile::Pull;
 use leat_sql_runtime::Pipelines;
@@ -17,8 +17,8 @@ use leat_state::{Entries, Group, Store};
 use leat_values::overflow;
 
 use super::version::{self, Version};
+use crate::Failure;
 use crate::query::{Step, Steps, known_schemas};
-use crate::{Failure, placement};
 
 /// The newest record of each row in each partition.
 const VERSIONS: Group<'static> = Group { table: 0, key: &[] };
@@ -41,7 +41,6 @@ enum Phase {
 
 pub(super) struct TableRows {
     pull: Pull,
-    partition_count: usize,
     decoder: Decoder,
     store: Store,
     phase: Phase,
@@ -66,7 +65,6 @@ impl TableRows {
     pub(super) fn new(
         pipelines: &Pipelines,
         pull: &Pull,
-        partition_count: usize,
         range: KeyRange,
         warnings: &Warnings,
     ) -> Result<TableRows, Failure> {
@@ -74,7 +72,6 @@ impl TableRows {
         decoder.set_visible_schemas(known_schemas(&pipelines.schemas));
         Ok(TableRows {
             pull: pull.clone(),
-            partition_count,
             decoder,
             store: Store::new(pipelines.backend.clone()),
             phase: Phase::Loading,
@@ -153,15 +150,11 @@ impl TableRows {
             return Ok(self.newest.take());
         };
         let Some((key, value)) = &self.newest else { return Ok(self.newest.replace(entry)) };
-        let (identity, partition) = version::split_key(key)?;
-        if identity != version::split_key(&entry.0)?.0 {
+        if version::identity(key)? != version::identity(&entry.0)? {
             return Ok(self.newest.replace(entry));
         }
         let (newest, next) = (Version::decode(value)?, Version::decode(&entry.1)?);
-        let timestamp = next.timestamp;
-        let input = RecordInput { key: Some(newest.key), value: None, headers: &[], timestamp, partition, offset: 0 };
-        let mut home = || placement::home_partition(&self.pull.table, &mut self.decoder, &input, self.partition_count);
-        if timestamp > newest.timestamp || (timestamp == newest.timestamp && home() != Some(partition)) {
+        if next.rank() > newest.rank() {
             self.has_ties |= newest.ties_with(&next);
             self.newest = Some(entry);
         } else {

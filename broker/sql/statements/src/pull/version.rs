@@ -7,7 +7,7 @@
 
 use leat_formats::{Decoder, RecordInput};
 use leat_operators::stage::{Emission, StageError, Target};
-use leat_operators::{key_rejection, state_header};
+use leat_operators::{key_rejection, state_header, upsert_rank};
 use leat_plan::graph::FatalRows;
 use leat_plan::{ColumnOrigin, Format};
 use leat_planner::compile::{Definition, Pull};
@@ -91,7 +91,7 @@ fn evaluate(pull: &Pull, decoder: &mut Decoder, record: &RecordInput<'_>) -> (u8
 
 /// The newest record of a row in one partition.
 pub(super) struct Version<'a> {
-    pub(super) timestamp: i64,
+    timestamp: i64,
     partition: i32,
     pub(super) key: &'a [u8],
     outcome: u8,
@@ -114,7 +114,11 @@ impl<'a> Version<'a> {
         matches!(self.outcome, ABSENT | DELETED)
     }
 
-    /// Whether a graph may prefer this record to `winner`, and would then have another result.
+    pub(super) fn rank(&self) -> impl Ord + use<> {
+        upsert_rank(self.timestamp, self.outcome != DELETED, self.partition.into())
+    }
+
+    /// Whether a running graph may prefer this record to `winner`, and would then have another result.
     pub(super) fn ties_with(&self, winner: &Version<'_>) -> bool {
         let is_same = (self.is_absent() && winner.is_absent()) || self.body == winner.body;
         self.timestamp == winner.timestamp && self.outcome != DELETED && !is_same
@@ -140,10 +144,9 @@ impl<'a> Version<'a> {
     }
 }
 
-/// Splits an entry's key into the row's identity and the partition.
-pub(super) fn split_key(key: &[u8]) -> Result<(&[u8], i32), StageError> {
-    let (identity, partition) = key.split_last_chunk().ok_or(CorruptState("a row has no partition"))?;
-    Ok((identity, i32::from_be_bytes(*partition)))
+/// The row's identity in an entry's key.
+pub(super) fn identity(key: &[u8]) -> Result<&[u8], StageError> {
+    Ok(key.split_last_chunk::<4>().ok_or(CorruptState("a row has no partition"))?.0)
 }
 
 #[cfg(test)]
