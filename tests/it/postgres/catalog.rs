@@ -33,6 +33,7 @@ fn tables_views_and_keys_are_described() {
         ("SELECT user = current_user, count(*) FROM pg_index GROUP BY indrelid", "t|1"),
         ("SELECT pg_get_viewdef('v')", " SELECT a FROM t;"),
         ("SELECT proname FROM pg_type t JOIN pg_proc p ON p.oid = typreceive WHERE t.oid = 1007", "array_recv"),
+        ("SELECT 'trigger'::regtype::oid", "2279"),
         ("SELECT 'pg_class'::regclass::oid, 23::regtype, to_regclass('none') IS NULL", "1259|integer|t"),
     ] {
         assert_eq!(client.rows(query), [row], "{query}");

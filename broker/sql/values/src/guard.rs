@@ -60,6 +60,11 @@ pub fn check_value(bytes: usize) {
     check_growth(bytes, bytes);
 }
 
+/// Runs the check after a slow step that builds no value.
+pub(crate) fn check_cancellation() {
+    run_check(0);
+}
+
 /// Reports an encoded row or group of this size.
 #[inline]
 pub fn check_row(bytes: usize) {

@@ -37,6 +37,14 @@ const NOT_DETERMINISTIC: [&str; 14] = [
 /// Functions that are deterministic with an argument, but use the clock or randomness without one.
 const NOT_DETERMINISTIC_WITHOUT_ARGUMENT: [&str; 3] = ["UNIX_DATE", "UNIX_TIMESTAMP", "UUID"];
 
+/// Whether a table of built-in functions has this name, which is in upper case.
+pub(crate) fn is_listed_function(name: &str) -> bool {
+    function::all().any(|function| function.names.contains(&name))
+        || super::aggregate::is_aggregate(name)
+        || super::bind::is_window_function(name)
+        || NOT_DETERMINISTIC.contains(&name)
+}
+
 /// Returns the arguments of a call; `*` counts as none.
 pub(super) fn arguments(call: &ast::Function, at: Location) -> Result<Vec<&ast::Expr>, Error> {
     let FunctionArguments::List(list) = &call.args else { return Ok(Vec::new()) };
@@ -44,7 +52,13 @@ pub(super) fn arguments(call: &ast::Function, at: Location) -> Result<Vec<&ast::
     for argument in &list.args {
         match argument {
             FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => arguments.push(expr),
-            FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {}
+            FunctionArg::Unnamed(FunctionArgExpr::Wildcard) if list.args.len() == 1 => {}
+            FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
+                super::notices::add(format!(
+                    "Warning: {} ignores the argument *: name the columns instead.",
+                    call.name
+                ));
+            }
             _ => return Err(Error::unsupported(at, "named arguments are not supported here")),
         }
     }
@@ -73,8 +87,8 @@ pub(super) fn compile_call(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Res
             .expected("YEAR, MONTH, DAY, HOUR ..."));
         }
         ast::Expr::Extract { field, expr, .. } => return extract(&field.to_string(), compile(expr)?, rules, at),
-        ast::Expr::Ceil { expr, field } => ("CEIL", rounding_arguments(compile(expr)?, field)),
-        ast::Expr::Floor { expr, field } => ("FLOOR", rounding_arguments(compile(expr)?, field)),
+        ast::Expr::Ceil { expr, field } => return round(&function::CEIL_TO_SCALE, compile(expr)?, field, rules, at),
+        ast::Expr::Floor { expr, field } => return round(&function::FLOOR_TO_SCALE, compile(expr)?, field, rules, at),
         ast::Expr::Position { expr, r#in } => ("POSITION", vec![compile(expr)?, compile(r#in)?]),
         ast::Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
             let mut arguments = vec![compile(expr)?, compile(overlay_what)?, compile(overlay_from)?];
@@ -142,14 +156,44 @@ pub(super) fn value(value: &str) -> TypedExpr {
     TypedExpr::new(Expr::Literal(Value::string(value)), Type::String)
 }
 
-/// The arguments of `CEIL(x)` and `CEIL(x TO HOUR)`.
-fn rounding_arguments(operand: TypedExpr, field: &CeilFloorKind) -> Vec<TypedExpr> {
+/// Compiles `CEIL` or `FLOOR`: of `x`, `x TO HOUR` or `x, scale`.
+fn round(
+    to_scale: &'static Function,
+    operand: TypedExpr,
+    field: &CeilFloorKind,
+    rules: DialectRules,
+    at: Location,
+) -> Result<TypedExpr, Error> {
+    let (name, mut arguments) = (to_scale.name(), vec![operand]);
     match field {
-        CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime) => vec![operand],
-        CeilFloorKind::DateTimeField(unit) => vec![operand, value(&unit.to_string())],
-        // `CEIL(x, scale)`: Leat's first release ignored the scale, and it is still ignored.
-        CeilFloorKind::Scale(_) => vec![operand],
+        CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime) => {}
+        CeilFloorKind::DateTimeField(unit) => arguments.push(value(&unit.to_string())),
+        CeilFloorKind::Scale(scale) if rules.corrections.rounds_to_scale => {
+            arguments.push(super::number::literal(scale, rules)?);
+            return apply_overload(to_scale, arguments, rules, at).map_err(|_| {
+                Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("invalid arguments for {name}"))
+                    .expected(to_scale.usage())
+            });
+        }
+        CeilFloorKind::Scale(_) => super::notices::add(format!(
+            "Warning: with this statement's rules, {name} ignores its scale: for two digits, write {name}(x * 100) / 100."
+        )),
     }
+    function(name, rules, arguments, at)
+}
+
+/// Gives the regular expressions among a call's arguments the character classes of the rules.
+pub(super) fn with_pattern_classes(function: &Function, arguments: Vec<Expr>, rules: DialectRules) -> Vec<Expr> {
+    let translate = |(index, argument): (usize, Expr)| {
+        if !(rules.corrections.has_ascii_classes && function.takes_pattern_at(index)) {
+            return argument;
+        }
+        let is_literal = matches!(argument, Expr::Literal(_));
+        let call = Expr::Call(&function::ASCII_CLASSES, vec![argument], None);
+        let literal = is_literal.then(|| call.eval(&[]).ok().map(std::borrow::Cow::into_owned)).flatten();
+        literal.map_or(call, Expr::Literal)
+    };
+    arguments.into_iter().enumerate().map(translate).collect()
 }
 
 fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
@@ -195,12 +239,15 @@ fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Resu
         );
         return rules.now_ms.map(|_| current).ok_or_else(|| Error::at(at, message).expected(time::CLOCK_USAGE));
     }
+    if super::bind::random::is_call(call) {
+        return super::bind::random::compile(at, resolver);
+    }
     if NOT_DETERMINISTIC.contains(&name.as_str())
         || (raw_arguments.is_empty() && NOT_DETERMINISTIC_WITHOUT_ARGUMENT.contains(&name.as_str()))
     {
         let message = format!("{name} is not deterministic across replicas and replays, so it is not supported");
         let remedy = match name.starts_with("RAND") {
-            true => "a hash of the row; for a sample, ORDER BY MD5(CAST(id AS VARCHAR)) LIMIT 10",
+            true => "RANDOM() without arguments in a batch query, or a hash such as MD5(CAST(id AS VARCHAR))",
             false => "a column of the row, like ROWTIME",
         };
         return Err(Error::unsupported(at, message).expected(remedy));
@@ -444,6 +491,7 @@ fn apply_overload(
         return Ok(TypedExpr::new(to(values), result));
     }
     time::check_patterns(function, &values, rules, at).map_err(OverloadError::InvalidValue)?;
+    let values = with_pattern_classes(function, values, rules);
     let prepared = function.prepare(&values, &types, rules.is_v1());
     let prepared = prepared.map_err(|error| OverloadError::InvalidValue(Error::evaluating(at, error)))?;
     let prepared = prepared.or_else(|| function.strict_context().filter(|_| rules.is_strict));

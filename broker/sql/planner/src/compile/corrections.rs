@@ -15,10 +15,19 @@ pub struct Corrections {
     pub converts_encoded_times: bool,
     /// A valid hint of Flink is applied or ignored. A refusal would select rules version 2.
     pub accepts_flink_hints: bool,
+    /// `\w`, `\d` and `\s` match only ASCII.
+    pub has_ascii_classes: bool,
+    /// `CEIL(x, scale)` and `FLOOR(x, scale)` use their scale.
+    pub rounds_to_scale: bool,
 }
 
 impl Corrections {
     pub(super) fn of(revision: u32) -> Corrections {
-        Corrections { converts_encoded_times: revision >= 1, accepts_flink_hints: revision >= 1 }
+        Corrections {
+            has_ascii_classes: revision >= 1,
+            rounds_to_scale: revision >= 1,
+            converts_encoded_times: revision >= 1,
+            accepts_flink_hints: revision >= 1,
+        }
     }
 }

@@ -93,7 +93,7 @@ impl Expr {
             Expr::Call(function, arguments, prepared) => call(function, arguments, prepared.as_deref(), row, failures),
             Expr::Lambda(lambda) => lambda.eval(row, failures).map(Cow::Owned),
             Expr::Matches(operand, pattern) => {
-                Ok(boolean(operand.eval_with(row, failures)?.as_str().map(|text| pattern.regex().is_match(text))))
+                Ok(boolean(operand.eval_with(row, failures)?.as_str().map(|text| pattern.is_match(text))))
             }
             Expr::Field(operand, index) => {
                 select_component(operand.eval_with(row, failures)?, |value| operations::field(value, *index))

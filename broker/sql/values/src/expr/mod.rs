@@ -22,7 +22,7 @@ pub use failures::SuppressedFailures;
 pub use function::{CallContext, Function};
 pub use json::JsonPath;
 pub use lambda::{Lambda, LambdaOp};
-pub use pattern::Pattern;
+pub use pattern::{Pattern, memory as pattern_memory};
 pub use time::Format as TimeFormat;
 
 use std::cmp::Ordering;

@@ -1,22 +1,27 @@
-//! Regular expressions and `LIKE` patterns, which are compiled once.
+//! Regular expressions and `LIKE` patterns.
 
 mod literals;
+pub mod memory;
+pub(super) mod regex;
 
 use self::literals::Literals;
+use self::regex::{FirstUse, Regex};
 use super::EvalError;
 use crate::SqlState;
 use crate::guard;
 use crate::value::Value;
-use regex::{Captures, Regex};
+use regex_automata::meta::Config;
+use regex_automata::util::captures::Captures;
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// Maximum size of a compiled regular expression, in bytes.
 const COMPILED_REGEX_BYTES_MAX: usize = 1 << 20;
 
 /// A regular expression, compared by its source.
 #[derive(Debug, Clone)]
-pub struct Pattern(Regex, Option<Box<Literals>>);
+pub struct Pattern(Arc<Regex>, Option<Arc<Literals>>);
 
 impl PartialEq for Pattern {
     fn eq(&self, other: &Pattern) -> bool {
@@ -31,10 +36,13 @@ impl Pattern {
     /// # Errors
     /// Fails if the expression is invalid.
     pub fn new(text: &str) -> Result<Pattern, EvalError> {
-        let built = regex::RegexBuilder::new(text).size_limit(COMPILED_REGEX_BYTES_MAX).build();
-        built.map(|regex| Pattern(regex, Literals::from_regex(text).map(Box::new))).map_err(|error| {
-            EvalError::of(SqlState::INVALID_REGULAR_EXPRESSION, format!("not a regular expression: {error}"))
-        })
+        Pattern::compile(text, FirstUse::Later)
+    }
+
+    fn compile(text: &str, first_use: FirstUse) -> Result<Pattern, EvalError> {
+        let regex = Regex::new(text, Config::new().nfa_size_limit(Some(COMPILED_REGEX_BYTES_MAX)), first_use)
+            .map_err(|reason| EvalError::of(SqlState::INVALID_REGULAR_EXPRESSION, reason))?;
+        Ok(Pattern(Arc::new(regex), Literals::from_regex(text).map(Arc::new)))
     }
 
     /// Compiles a `LIKE` pattern: `%` matches any string and `_` any character; a character after
@@ -59,11 +67,11 @@ impl Pattern {
                             "nothing follows the escape character",
                         ));
                     };
-                    regex.push_str(&regex::escape(next.encode_utf8(&mut [0; 4])));
+                    regex.push_str(&::regex::escape(next.encode_utf8(&mut [0; 4])));
                 }
                 '%' => regex.push_str(".*"),
                 '_' => regex.push('.'),
-                other => regex.push_str(&regex::escape(other.encode_utf8(&mut [0; 4]))),
+                other => regex.push_str(&::regex::escape(other.encode_utf8(&mut [0; 4]))),
             }
         }
         regex.push('$');
@@ -100,7 +108,7 @@ impl Pattern {
             let index = cache.iter().position(|pattern| pattern.0.as_str() == text);
             let pattern = match index {
                 Some(at) => cache.remove(at),
-                None => Rc::new(Pattern::new(text)?),
+                None => Rc::new(Pattern::compile(text, FirstUse::Now)?),
             };
             cache.truncate(CACHE_SIZE - 1);
             cache.insert(0, Rc::clone(&pattern));
@@ -112,8 +120,9 @@ impl Pattern {
     pub(super) fn extract(&self, text: &str, group: i64) -> Value {
         let Ok(group) = usize::try_from(group) else { return Value::Null };
         // Finding the whole match needs no capture groups, which are several times slower.
-        let capture = if group == 0 { self.0.find(text) } else { self.0.captures(text).and_then(|it| it.get(group)) };
-        capture.map_or(Value::Null, |capture| Value::string(capture.as_str()))
+        let span =
+            if group == 0 { self.0.find(text).map(|it| it.span()) } else { self.0.captures(text).get_group(group) };
+        span.map_or(Value::Null, |span| Value::string(&text[span]))
     }
 
     /// An array with the text of a capture group in each match; null if the pattern has no such
@@ -122,19 +131,25 @@ impl Pattern {
         let Some(group) = usize::try_from(group).ok().filter(|group| *group < self.0.captures_len()) else {
             return Value::Null;
         };
-        let to_value =
-            |groups: Captures<'_>| groups.get(group).map_or(Value::Null, |capture| Value::string(capture.as_str()));
-        Value::Array(self.0.captures_iter(text).map(to_value).collect())
+        let spans = self.0.captures_iter(text).map(|(_, groups)| groups.get_group(group));
+        Value::Array(spans.map(|span| span.map_or(Value::Null, |span| Value::string(&text[span]))).collect())
     }
 
     /// Replaces all matches as Java does: `$1` and `${name}` refer to groups, and a character after
     /// `\\` is literal.
     pub(super) fn replace(&self, text: &str, replacement: &str) -> Result<String, EvalError> {
+        self.replace_with(text, |groups, out| self.expand(replacement, text, groups, out))
+    }
+
+    fn replace_with(
+        &self,
+        text: &str,
+        append: impl Fn(&Captures, &mut String) -> Result<(), EvalError>,
+    ) -> Result<String, EvalError> {
         let (mut out, mut last_match_end) = (String::with_capacity(text.len()), 0);
-        for groups in self.0.captures_iter(text) {
-            let Some(whole_match) = groups.get(0) else { continue };
+        for (whole_match, groups) in self.0.captures_iter(text) {
             out.push_str(&text[last_match_end..whole_match.start()]);
-            self.expand(replacement, &groups, &mut out)?;
+            append(&groups, &mut out)?;
             guard::check_value(out.len());
             last_match_end = whole_match.end();
         }
@@ -153,18 +168,14 @@ impl Pattern {
     }
 
     /// Replaces all matches with the syntax of the `regex` crate, as semantics version 1 does.
-    pub(super) fn replace_v1(&self, text: &str, replacement: &str) -> String {
-        let mut size = guard::SizeCounter::default();
-        let expand = |groups: &Captures<'_>| {
-            let mut out = String::new();
-            groups.expand(replacement, &mut out);
-            size.add(out.len());
-            out
-        };
-        self.0.replace_all(text, expand).into_owned()
+    pub(super) fn replace_v1(&self, text: &str, replacement: &str) -> Result<String, EvalError> {
+        self.replace_with(text, |groups, out| {
+            groups.interpolate_string_into(text, replacement, out);
+            Ok(())
+        })
     }
 
-    fn expand(&self, replacement: &str, groups: &Captures<'_>, out: &mut String) -> Result<(), EvalError> {
+    fn expand(&self, replacement: &str, text: &str, groups: &Captures, out: &mut String) -> Result<(), EvalError> {
         let invalid = |problem: &str| EvalError::new(format!("the replacement '{replacement}' {problem}"));
         let mut rest = replacement;
         while let Some(at) = rest.find(['$', '\\']) {
@@ -179,10 +190,10 @@ impl Pattern {
             let group = if let Some(braced) = after.strip_prefix('{') {
                 let (name, after) = braced.split_once('}').ok_or_else(|| invalid("has a '{' that is not closed"))?;
                 rest = after;
-                if !self.0.capture_names().flatten().any(|other| other == name) {
+                if !groups.group_info().all_names().any(|(.., other)| other == Some(name)) {
                     return Err(invalid(&format!("names the group '{name}', which the pattern does not have")));
                 }
-                groups.name(name).map_or("", |group| group.as_str())
+                groups.get_group_by_name(name)
             } else {
                 // Use the longest run of digits that is a valid group number.
                 let digits = after.bytes().take_while(u8::is_ascii_digit).count().min(4);
@@ -190,9 +201,9 @@ impl Pattern {
                 let longest = (1..=digits).rev().find_map(|len| Some((len, number(len)?)));
                 let (len, group) = longest.ok_or_else(|| invalid("has a '$' without the number of a group"))?;
                 rest = &after[len..];
-                groups.get(group).map_or("", |group| group.as_str())
+                groups.get_group(group)
             };
-            out.push_str(group);
+            out.push_str(group.map_or("", |span| &text[span]));
             guard::check_value(out.len());
         }
         out.push_str(rest);

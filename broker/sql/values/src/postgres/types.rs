@@ -104,6 +104,7 @@ types! {
     RECORD = 2249, RECORD_ARRAY = 2287: "record", "record", -1, 'P', String;
     ANYARRAY = 2277: "anyarray", "anyarray", -1, 'P', Array(String.into());
     VOID = 2278: "void", "void", 4, 'P', String;
+    TRIGGER = 2279: "trigger", "trigger", 4, 'P', String;
     UUID = 2950, UUID_ARRAY = 2951: "uuid", "uuid", 16, 'U', Uuid;
     PG_LSN = 3220, PG_LSN_ARRAY = 3221: "pg_lsn", "pg_lsn", 8, 'U', String;
     JSONB = 3802, JSONB_ARRAY = 3807: "jsonb", "jsonb", -1, 'U', Json;

@@ -26,6 +26,7 @@ pub(in crate::compile) fn is_pull_query(query: &Query, catalog: &Catalog, sessio
         let has_topic = source.view.as_ref().is_none_or(|view| view.is_materialized() || !query.min_offsets.is_empty());
         let (scope, conditions) = (Scope::new(source, None, session), Vec::from_iter(&query.select.selection));
         let needs_binder = !matches!(super::aliases::expand(query, &conditions, &scope), Ok(None))
+            || super::expressions(query).any(|it| super::random::has_pending(it, &scope))
             || !super::set_functions::selected_calls(query, scope.rules).is_empty();
         // The latest record of a key may be of another type, which does not replace the row.
         let skips_records =

@@ -144,6 +144,7 @@ impl Binder<'_> {
             names.into_iter().filter_map(|name| crate::compile::grouped::resolve_alias(name, &input.scope, items)),
         );
         operands.extend(find_all(expressions(query), is_aggregate_call));
+        input = self.compute_random(input, &operands, cx)?;
         input = self.compute_operand_subqueries(query, input, &operands, cx)?;
         input.scope.rules.is_in_materialized_view = self.is_materialized_view;
         let row_scope = input.scope.clone();
@@ -373,7 +374,10 @@ fn split_late<'q: 'n, 'n>(
     null: &'n ast::Expr,
 ) -> (LateItems<'q>, Vec<Item<'n>>, Vec<&'q ast::Expr>) {
     let needs_operator = |expr: &ast::Expr| {
-        scope.lacks_subquery(expr) || super::set_functions::is_pending(expr, scope) || super::over::is_over_call(expr)
+        scope.lacks_subquery(expr)
+            || super::random::is_pending(expr, scope)
+            || super::set_functions::is_pending(expr, scope)
+            || super::over::is_over_call(expr)
     };
     let is_timed = |expr: &ast::Expr| super::temporal_filter::follows_clock(expr, scope.rules);
     let having = query.select.having.as_ref().filter(|having| contains(having, needs_operator) || is_timed(having));

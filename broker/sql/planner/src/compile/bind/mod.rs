@@ -31,6 +31,7 @@ mod order;
 mod over;
 mod partition_totals;
 mod pattern;
+pub(super) mod random;
 mod rank;
 mod recursion;
 mod relation;

@@ -110,7 +110,7 @@ impl Binder<'_> {
         }
         let has_groups = self.has_own_groups(query, &mut input.scope, cx)?;
         let input = self.explode(query, input, cx)?;
-        let input = self.filter_by(query, input, conjuncts, cx)?;
+        let input = self.filter_and_sample(query, input, conjuncts, cx)?;
         let mut input = self.select_series(query, input, cx)?;
         super::group_keys::separate_copies(query, &mut input.scope);
         let items = items(query, &input.scope, cx)?;
@@ -142,6 +142,24 @@ impl Binder<'_> {
             selection.order_by.clone_from(&selection.relation.order);
         }
         self.limit(query, selection, cx)
+    }
+
+    /// Applies the conditions with `RANDOM()` last, so that the others can still move into joins and scans.
+    fn filter_and_sample(
+        &mut self,
+        query: &Query,
+        input: Relation,
+        conjuncts: Vec<&ast::Expr>,
+        cx: Context<'_>,
+    ) -> Result<Relation, Error> {
+        let (random, others): (Vec<_>, Vec<_>) =
+            conjuncts.into_iter().partition(|it| super::random::has_pending(it, &input.scope));
+        let input = self.filter_by(query, input, others, cx)?;
+        if random.is_empty() {
+            return Ok(input);
+        }
+        let input = self.compute_random(input, &random, cx)?;
+        self.filter_by(query, input, random, cx)
     }
 
     fn select_from_rows(
@@ -210,7 +228,8 @@ impl Binder<'_> {
         cx: Context<'_>,
     ) -> Result<Selection, Error> {
         let Selection { relation, mut fields, .. } = groups;
-        let relation = self.filter_by(query, relation, late.having.into_iter().flat_map(conjuncts).collect(), cx)?;
+        let relation =
+            self.filter_and_sample(query, relation, late.having.into_iter().flat_map(conjuncts).collect(), cx)?;
         let late_items: Vec<Item<'_>> = late.indexes.iter().map(|&index| items[index].clone()).collect();
         let relation = self.compute_late_values(query, relation, &late_items, cx)?;
         for (&index, item) in late.indexes.iter().zip(&late_items) {
@@ -235,9 +254,11 @@ impl Binder<'_> {
         let exprs: Vec<&ast::Expr> = items.iter().copied().chain(&query.select.qualify).chain(order_by).collect();
         let mut windows = find_all(exprs.iter().copied(), super::over::is_over_call);
         windows.extend(super::group::named_window_exprs(query));
+        let input = self.compute_random(input, &windows, cx)?;
         let input = self.compute_operand_subqueries(query, input, &windows, cx)?;
         let input = self.over(query, input, &exprs, cx)?;
         let input = self.expand_calls(query, input, &exprs, cx)?;
+        let input = self.compute_random(input, &exprs, cx)?;
         self.compute_subqueries(query, input, &items, cx)
     }
 

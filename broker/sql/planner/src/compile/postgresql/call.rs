@@ -5,6 +5,7 @@ use super::cast::{check_text, convert};
 use super::conditional::{self, common_element, element_type, to_element};
 use super::operand::{Kind, Operand, Scale, WIDE_SCALE, apply, constant};
 use crate::compile::aggregate::require_level_5;
+use crate::compile::call::with_pattern_classes;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::sql::Error;
@@ -99,7 +100,10 @@ pub(super) fn resolve(
         converted.push(convert_argument(argument, parameter, &element, integer, rules, at)?);
     }
     let types: Vec<Type> = converted.iter().map(|argument| argument.data_type.clone()).collect();
-    let call = |arguments: Vec<Operand>| Expr::Call(function, arguments.into_iter().map(|it| it.expr).collect(), None);
+    let call = |arguments: Vec<Operand>| {
+        let arguments = arguments.into_iter().map(|it| it.expr).collect();
+        Expr::Call(function, with_pattern_classes(function, arguments, rules), None)
+    };
     match (function.result, function.parameters.first()) {
         (Returns::First, Some(Parameter::Number)) => Ok(numeric_result(function.name(), converted, call)),
         (Returns::First, Some(Parameter::BigInt)) => {

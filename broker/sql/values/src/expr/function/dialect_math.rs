@@ -1,7 +1,7 @@
 //! Numeric functions that differ between the dialects or exist in only one of them.
 
 use super::Parameter::{Double, Integer, Number, Same, StrictDouble, Text};
-use super::math::{extreme, round_to_digits};
+use super::math::{extreme, round_to_digits, rounded};
 use super::{
     Arguments, Eval, EvalResult, Function, Returns, Semantics, double_arg, function, function_with, int_arg, str_arg,
 };
@@ -156,6 +156,37 @@ pub(super) static FUNCTIONS: &[Function] = &[
         ..function(&["LEAST"], &[Same], Returns::First, |v| Ok(extreme(v, Ordering::Less)), ("LEAST(1, NULL)", "null"))
     },
 ];
+
+/// `CEIL(x, scale)`. The scale is never negative.
+pub static CEIL_TO_SCALE: Function = function(
+    &["CEIL"],
+    &[Number, Integer],
+    Returns::First,
+    |v| match *v[0] {
+        Value::Double(_) => double_result(round_decimal_digits(v, |rest, negative| !negative && !rest.is_empty())),
+        _ => Ok(round_exact_number(v, Rounding::Ceiling)),
+    },
+    ("", ""),
+);
+
+/// `FLOOR(x, scale)`. The scale is never negative.
+pub static FLOOR_TO_SCALE: Function = function(
+    &["FLOOR"],
+    &[Number, Integer],
+    Returns::First,
+    |v| match *v[0] {
+        Value::Double(_) => double_result(round_decimal_digits(v, |rest, negative| negative && !rest.is_empty())),
+        _ => Ok(round_exact_number(v, Rounding::Floor)),
+    },
+    ("", ""),
+);
+
+fn round_exact_number(values: Arguments<'_, '_>, rounding: Rounding) -> Value {
+    match values[0].as_ref() {
+        decimal @ Value::Decimal(..) => rounded(decimal, int_arg(values, 1).unwrap_or(0), rounding),
+        integer => integer.clone(),
+    }
+}
 
 /// `ROUND` and `TRUNC` of integers from feature level 5. Earlier plans round them as doubles.
 pub(super) static INTEGER_ROUNDING: &[Function] = &[

@@ -142,9 +142,9 @@ fn split_to_map(values: Arguments<'_, '_>) -> EvalResult {
 fn str_to_map(values: Arguments<'_, '_>) -> EvalResult {
     let separator = |at: usize, default| if values.len() > at { str_arg(values, at) } else { default };
     let (entry_separator, key_separator) = (Pattern::cached(separator(1, ","))?, Pattern::cached(separator(2, "="))?);
-    let entry = |part: &str| {
-        let mut parts = key_separator.regex().splitn(part, 2);
-        (parts.next().unwrap_or_default().into(), parts.next().map_or(Value::Null, Value::string))
+    let entry = |part: &str| match key_separator.regex().find(part) {
+        Some(separator) => (part[..separator.start()].into(), Value::string(&part[separator.end()..])),
+        None => (part.into(), Value::Null),
     };
     let input = str_arg(values, 0);
     Ok(from_entries(if input.is_empty() {

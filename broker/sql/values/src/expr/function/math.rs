@@ -167,7 +167,7 @@ fn round_to_integer(
 }
 
 /// Rounds a decimal and keeps its scale; null on overflow.
-fn rounded(value: &Value, digits: i64, rounding: Rounding) -> Value {
+pub(super) fn rounded(value: &Value, digits: i64, rounding: Rounding) -> Value {
     let rounded = value.as_decimal().and_then(|decimal| decimal.rounded(digits, rounding));
     rounded.map_or(Value::Null, Value::from)
 }

@@ -19,6 +19,7 @@ mod math;
 mod micros;
 pub mod postgresql;
 mod printf;
+mod random;
 mod resolution;
 mod search;
 mod signature;
@@ -33,10 +34,11 @@ mod v3;
 
 pub use aggregate::{CHECK_RESULT, CHECK_SIZE, DESCENDING, OUT_OF_RANGE, SINGLE_ROW};
 pub use array::CUBE;
-pub use dialect_math::integer_rounding;
+pub use dialect_math::{CEIL_TO_SCALE, FLOOR_TO_SCALE, integer_rounding};
 pub use json::{ITEMS as JSON_ITEMS, NONE as NO_JSON};
+pub use random::RANDOM;
 pub use resolution::Resolution;
-pub use search::LIKE;
+pub use search::{ASCII_CLASSES, LIKE};
 pub use signature::{Parameter, Returns};
 pub use strict::{CANONICAL, CHECK_NOT_NULL, CONFORM, ORDINAL};
 pub use temporal::is_field as is_time_field;
@@ -192,6 +194,11 @@ impl Function {
         self.parameters.get(if self.variadic { index.min(last) } else { index }).copied()
     }
 
+    /// Whether the argument at an index is the source of a [`Pattern`].
+    pub fn takes_pattern_at(&self, index: usize) -> bool {
+        matches!(self.eval, Eval::Regex(at, _) if at == index) || (self.name() == "STR_TO_MAP" && index > 0)
+    }
+
     /// Its signature, for error messages.
     pub fn usage(&self) -> String {
         let describe = |parameter: &Parameter| match (self.semantics, parameter) {
@@ -306,6 +313,7 @@ pub(super) fn storable() -> impl Iterator<Item = &'static Function> {
         .chain(time_overloads())
         .chain(strict::overloads())
         .chain([&ksql::LOG, &ksql::COMPLETE_DATE, &ksql::CHECK_ARITHMETIC])
+        .chain([&ASCII_CLASSES, &CEIL_TO_SCALE, &FLOOR_TO_SCALE, &RANDOM])
         .chain([&LIKE, &CUBE, &JSON_ITEMS, &NO_JSON, &CHECK_RESULT, &CHECK_SIZE, &SINGLE_ROW, &DESCENDING])
 }
 

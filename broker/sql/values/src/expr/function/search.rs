@@ -218,6 +218,26 @@ pub static LIKE: Function = function(
     ("", ""),
 );
 
+/// Restricts `\w`, `\d` and `\s` in a regular expression to ASCII, as in Java and RE2.
+pub static ASCII_CLASSES: Function = function(&["ASCII_CLASSES"], &[Text], Returns::Text, ascii_classes, ("", ""));
+
+fn ascii_classes(values: Arguments<'_, '_>) -> EvalResult {
+    let (mut out, mut chars) = (String::new(), str_arg(values, 0).chars());
+    while let Some(char) = chars.next() {
+        // Brackets nest, so these are also valid within a class.
+        match if char == '\\' { chars.next() } else { None } {
+            Some('w') => out.push_str("[[:word:]]"),
+            Some('W') => out.push_str("[[:^word:]]"),
+            Some('d') => out.push_str("[0-9]"),
+            Some('D') => out.push_str("[^0-9]"),
+            Some('s') => out.push_str("[[:space:]]"),
+            Some('S') => out.push_str("[[:^space:]]"),
+            escaped => out.extend(std::iter::once(char).chain(escaped)),
+        }
+    }
+    string_result(Some(out))
+}
+
 pub(super) fn split(values: Arguments<'_, '_>) -> EvalResult {
     let (text, separator) = (str_arg(values, 0), str_arg(values, 1));
     Ok(Value::Array(if separator.is_empty() && !text.is_empty() {

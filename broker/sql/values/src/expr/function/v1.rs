@@ -38,7 +38,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         &["REGEXP_REPLACE"],
         &[Text, Text, Text],
         Returns::Text,
-        Eval::Regex(1, |pattern, v| string_result(Some(pattern.replace_v1(str_arg(v, 0), str_arg(v, 2))))),
+        Eval::Regex(1, |pattern, v| string_result(Some(pattern.replace_v1(str_arg(v, 0), str_arg(v, 2))?))),
     ),
     v1_function(
         &["REGEXP_SPLIT_TO_ARRAY"],

@@ -5,11 +5,12 @@ use std::cell::{OnceCell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
 
-use regex_automata::meta::Regex;
+use regex_automata::meta::Config;
 use regex_automata::{Anchored, Input, MatchKind};
 
 use super::syntax::{Translation, translate};
 use crate::SqlState;
+use crate::expr::pattern::regex::{FirstUse, Regex};
 use crate::expr::{EvalError, shorten};
 use crate::guard;
 
@@ -68,10 +69,10 @@ impl Matcher {
 
     fn compile<'a>(&self, cell: &'a LazyRegex, source: &str, kind: MatchKind) -> Result<&'a Regex, EvalError> {
         let regex = cell.get_or_init(|| {
-            let config = Regex::config().match_kind(kind).nfa_size_limit(Some(COMPILED_BYTES_MAX));
+            let config = Config::new().match_kind(kind).nfa_size_limit(Some(COMPILED_BYTES_MAX));
             // These two engines always prefer the first alternative.
             let is_first = kind == MatchKind::LeftmostFirst;
-            Regex::builder().configure(config.backtrack(is_first).auto_prefilter(is_first)).build(source).ok()
+            Regex::new(source, config.backtrack(is_first).auto_prefilter(is_first), FirstUse::Now).ok()
         });
         regex.as_ref().ok_or_else(|| error(&self.pattern, "is invalid or too large"))
     }
@@ -129,8 +130,7 @@ impl Matcher {
             return Ok(vec![Some(found.clone())]);
         }
         let search = |regex: &Regex| -> Option<Groups> {
-            let mut captures = regex.create_captures();
-            regex.search_captures(&Input::new(text).range(found.clone()).anchored(Anchored::Yes), &mut captures);
+            let captures = regex.captures(Input::new(text).range(found.clone()).anchored(Anchored::Yes));
             let is_whole = captures.get_match()?.end() == found.end;
             is_whole.then(|| captures.iter().map(|span| span.map(|span| span.range())).collect())
         };
