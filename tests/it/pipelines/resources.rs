@@ -387,3 +387,29 @@ async fn merged_records_leave_the_disk_long_before_a_segment_is_full() {
     .await;
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_plans_stay_within_memory() {
+    if skip_unless_leat("large_plans_stay_within_memory") {
+        return;
+    }
+    let (cluster, mut sql) = small_broker(1..2).await;
+    let branches =
+        Vec::from_iter((1..100).rev().map(|it| format!(r"WHEN REGEXP(v, '^[\pL\pN]{{3,16}}{it}$') THEN {it}")));
+    let patterns =
+        format!("CREATE STREAM p AS SELECT CASE {} END AS n FROM s START FROM EARLIEST;", branches.join(" "));
+    sql.execute(&patterns).await.expect("a pipeline");
+    expect_rows(&sql, "SELECT MAX(n) FROM p;", json!([[1]])).await;
+    assert!(cluster.peak_anonymous_bytes(1) < MEMORY_BYTES / 2);
+
+    let list = Vec::from_iter((100_000..110_000).map(|it| it.to_string())).join(", ");
+    let views = (0..10).map(|it| format!("CREATE VIEW v{it} AS SELECT k FROM s WHERE k IN ({list});"));
+    for view in views {
+        if let Err(error) = sql.execute(&view).await {
+            assert!(error.to_string().contains("the stored statements take"), "{error}");
+            sql.execute(&format!("DROP VIEW v0; {view}")).await.expect("freed memory");
+            return assert_within_memory(&cluster);
+        }
+    }
+    panic!("no view was refused");
+}

@@ -103,6 +103,9 @@ impl Pipelines {
     /// The compiled statements of an image. They are compiled again only after they have changed.
     pub fn catalog(&self, image: &Arc<Image>) -> Arc<Catalog> {
         let cached = self.catalog.lock().clone();
+        if cached.as_ref().is_none_or(|(source, _)| !source.has_same_statements(image)) {
+            self.memory.charge_plans(image);
+        }
         let catalog = match cached {
             Some((source, catalog)) if source.has_same_statements(image) => catalog,
             Some((_, catalog)) => Arc::new(quarantine::compile(&catalog, image)),

@@ -1,6 +1,8 @@
-//! Reserves the memory for parsing and compiling a script, which can be hundreds of times its size.
+//! Reserves the memory for parsing and compiling a script, which can be hundreds of times its size,
+//! and limits that of the statements that it stores.
 
 use leat_metadata::ErrorKind;
+use leat_planner::compile::Action;
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::account::Reservation;
 
@@ -19,6 +21,28 @@ pub(super) async fn reserve(pipelines: &Pipelines, text: &str) -> Result<Reserva
     let reservation = pipelines.memory.script().reserve(bytes).await;
     reservation
         .map_err(|reason| Failure::new(ErrorKind::Exhausted, format!("the script is too large: {reason}, or split it")))
+}
+
+/// Refuses a further statement once the stored ones fill their memory. A replacement may be the remedy.
+pub(super) fn check_stored(pipelines: &Pipelines, action: &Action) -> Result<(), Failure> {
+    let is_new = matches!(
+        action,
+        Action::Define { already_exists: false, replaces: false, .. }
+            | Action::DefineView { already_exists: false, replaces: false, .. }
+            | Action::Create { already_exists: false, replaces: false, .. }
+            | Action::Insert { .. }
+    );
+    let (bytes, limit) = (pipelines.memory.plan_bytes(), pipelines.memory.limit_bytes());
+    if !is_new || bytes < limit {
+        return Ok(());
+    }
+    let message = format!(
+        "the stored statements take about {} MiB on every broker, and the limit is {} MiB: drop large pipelines or \
+         views, or raise leat.memory.bytes",
+        bytes >> 20,
+        limit >> 20
+    );
+    Err(Failure::new(ErrorKind::Exhausted, message))
 }
 
 pub(super) fn estimate_bytes(text: &[u8]) -> u64 {

@@ -21,6 +21,7 @@ use leat_values::expr::{EvalError, Expr, SuppressedFailures};
 pub(crate) use self::chunk::ChunkScope;
 use self::common::CommonCalls;
 pub(crate) use self::condition::Condition;
+pub(crate) use self::node::prepared_bytes;
 use self::node::{Node, Scope};
 pub(crate) use self::projection::{ChunkResults, Projection};
 pub(crate) use self::vector::{NumberKind, Vector};

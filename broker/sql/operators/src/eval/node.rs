@@ -375,6 +375,16 @@ fn fold(expr: &Expr) -> Option<Value> {
     (!failures.take()).then(|| value.into_owned())
 }
 
+/// The approximate memory of the nodes of an expression, with their folded constants.
+pub(crate) fn prepared_bytes(expr: &Expr) -> usize {
+    let mut bytes = size_of::<Node>();
+    match fold(expr) {
+        Some(value) => bytes += value.memory_bytes(),
+        None => expr.for_each_child(&mut |child| bytes += prepared_bytes(child)),
+    }
+    bytes
+}
+
 fn general(expr: &Expr) -> Node {
     let mut columns = Vec::new();
     expr.for_each_column(&mut |column| columns.push(column));

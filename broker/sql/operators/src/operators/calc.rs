@@ -6,16 +6,20 @@ use leat_rows::codec::{CorruptState, tag};
 use leat_rows::{Batch, Meta, Row};
 use leat_values::expr::SuppressedFailures;
 
-use crate::eval::{ChunkResults, Projection};
+use crate::eval::{ChunkResults, Projection, prepared_bytes};
 use crate::operator::{Context, Operator, Setup, Step, StepResult};
 use crate::side_outputs::Cause;
 
 /// Expressions can be arbitrarily slow, so a short run evaluates no more rows than this.
 const SHORT_RUN_ROWS: usize = CHUNK_ROWS;
 
+/// Ordinary expressions are part of a task's fixed cost.
+const UNCHARGED_BYTES: usize = 16 << 10;
+
 #[derive(Debug)]
 struct CalcOperator {
     projection: Projection,
+    projection_bytes: usize,
     failures: SuppressedFailures,
     /// If a rejected upsert deletes its key: the input columns that mark a deletion.
     deletion_columns: Vec<usize>,
@@ -31,6 +35,7 @@ struct CalcOperator {
 pub(super) fn build(calc: &Calc, setup: &Setup) -> Box<dyn Operator> {
     Box::new(CalcOperator {
         projection: Projection::new(&calc.filters, &calc.projection),
+        projection_bytes: calc.filters.iter().chain(&calc.projection).map(prepared_bytes).sum(),
         failures: SuppressedFailures::default(),
         deletion_columns: if setup.reconciles_tables { setup.deletion_columns.clone() } else { Vec::new() },
         stops_at_rejection: setup.stops_at_rejection,
@@ -65,6 +70,10 @@ impl Operator for CalcOperator {
         if self.projection.can_be_slow() {
             self.call_rows_max = SHORT_RUN_ROWS;
         }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.projection_bytes.saturating_sub(UNCHARGED_BYTES)
     }
 
     fn on_rows(&mut self, port: usize, rows: &Batch, cx: &mut Context<'_>) -> StepResult {

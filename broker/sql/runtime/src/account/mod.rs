@@ -7,6 +7,7 @@
 //! A lack of memory delays or cancels a statement. It never changes what a pipeline emits.
 
 mod kernel;
+mod plans;
 mod pool;
 mod process;
 mod queue;

@@ -8,7 +8,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 
+use leat_metadata::Image;
 use leat_state::Backend;
+use leat_values::expr::pattern_memory;
 use parking_lot::Mutex;
 
 use super::Account;
@@ -31,6 +33,9 @@ pub struct MemoryPool {
     /// The backend's budget while buffers are within theirs.
     state_bytes: AtomicU64,
     reserved_bytes: AtomicU64,
+    plan_bytes: AtomicU64,
+    /// The evictions of regular expressions at the last warning.
+    reported_evictions: AtomicU64,
     accounts: Mutex<Vec<Weak<Account>>>,
     pub(super) queue: Arc<WaitQueue>,
     pub(super) spill_queues: SpillQueues,
@@ -45,11 +50,14 @@ impl MemoryPool {
             if memory_bytes == 0 { process::machine_bytes() } else { memory_bytes.max(MEMORY_BYTES_MIN) };
         // A program that embeds the broker may have more memory than it gives to it.
         let is_process_limit = process::anonymous_bytes().unwrap_or(0) < memory_bytes;
+        pattern_memory::set_limit_bytes(usize::try_from(memory_bytes / 8).unwrap_or(usize::MAX));
         Arc::new(MemoryPool {
             memory_bytes,
             backend,
             state_bytes: AtomicU64::new(state_bytes),
             reserved_bytes: AtomicU64::new(0),
+            plan_bytes: AtomicU64::new(0),
+            reported_evictions: AtomicU64::new(0),
             accounts: Mutex::default(),
             queue: Arc::default(),
             spill_queues: SpillQueues::default(),
@@ -111,9 +119,23 @@ impl MemoryPool {
         self.reserved_bytes.load(Relaxed)
     }
 
-    /// The process's memory that is neither reserved nor the state of a graph.
+    /// The memory of the stored statements.
+    pub fn plan_bytes(&self) -> u64 {
+        self.plan_bytes.load(Relaxed)
+    }
+
+    pub(crate) fn charge_plans(&self, image: &Image) {
+        self.plan_bytes.store(super::plans::estimate_bytes(image), Relaxed);
+    }
+
+    /// The reservations, and what no single account holds: plans and regular expressions.
+    fn charged_bytes(&self) -> u64 {
+        self.reserved_bytes() + self.plan_bytes() + pattern_memory::used_bytes() as u64
+    }
+
+    /// The process's memory that is neither charged nor the state of a graph.
     pub(crate) fn unaccounted_bytes(&self) -> u64 {
-        process::anonymous_bytes().unwrap_or(0).saturating_sub(self.reserved_bytes() + self.backend.memory_bytes())
+        process::anonymous_bytes().unwrap_or(0).saturating_sub(self.charged_bytes() + self.backend.memory_bytes())
     }
 
     /// The most that one unit of work may reserve.
@@ -150,12 +172,12 @@ impl MemoryPool {
         self.check_process();
     }
 
-    /// State gives up what buffers take beyond their limit, but keeps a quarter of its memory.
+    /// State gives up what is charged beyond the limit, but keeps a quarter of its memory.
     fn resize_backend(&self) {
         let bytes = self.state_bytes.load(Relaxed).min(self.memory_bytes / 2);
         let excess_bytes = match self.is_under_pressure.load(Relaxed) {
             true => bytes,
-            false => self.reserved_bytes().saturating_sub(self.limit_bytes()),
+            false => self.charged_bytes().saturating_sub(self.limit_bytes()),
         };
         self.backend.set_memory_bytes(bytes.saturating_sub(excess_bytes).max(bytes / 4));
     }
@@ -164,6 +186,21 @@ impl MemoryPool {
     pub(crate) fn check_process(&self) {
         if let Some(pressure) = self.monitor.poll() {
             self.relieve(pressure);
+            self.report_evictions();
+        }
+    }
+
+    /// Warns each time that the evictions have doubled.
+    fn report_evictions(&self) {
+        let evictions = pattern_memory::evictions();
+        if evictions > 2 * self.reported_evictions.load(Relaxed) + 100 {
+            self.reported_evictions.store(evictions, Relaxed);
+            tracing::warn!(
+                evictions,
+                limit_bytes = self.limit_bytes(),
+                "regular expressions exceed their memory, and are compiled repeatedly: raise leat.memory.bytes, or use \
+                 fewer or smaller ones"
+            );
         }
     }
 
