@@ -183,10 +183,10 @@ async fn a_declaration_without_columns_stores_the_inferred_ones() {
     let (rows, _) = run(sql, "CREATE STREAM s WITH (kafka_topic='visits'); SHOW CREATE STREAM s").await;
     let text = "CREATE STREAM s (`ROWKEY` STRING KEY, `n` BIGINT, `seen` TIMESTAMP) WITH (kafka_topic='visits');";
     assert_eq!(rows, json!([[text]]));
-    let timed = "CREATE STREAM timed WITH (kafka_topic='visits', timestamp='seen'); SELECT ROWTIME FROM timed";
-    let (rows, notices) = run(sql, timed).await;
-    assert_eq!(rows, json!([[1_000], [2_000]]));
-    assert!(notices.contains("null key: dialect='standard'"), "{notices}");
+    let timed = "CREATE STREAM timed WITH (kafka_topic='visits', timestamp='seen')";
+    let outcome = sql.execute(timed).await.expect("a stream").concat();
+    assert!(outcome.contains("null key: dialect='standard'"), "{outcome}");
+    assert_eq!(run(sql, "SELECT ROWTIME FROM timed").await.0, json!([[1_000], [2_000]]));
     let table = "CREATE TABLE t WITH (kafka_topic='visits'); SELECT ROWKEY, n FROM t";
     assert_eq!(run(sql, table).await.0, json!([["home", 2]]));
     let (_, notices) = run(sql, "CREATE STREAM later WITH (kafka_topic='missing', partitions=1)").await;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use leat_config::Overrides;
-use leat_config::topic::TopicConfig;
 use leat_metadata::{INTEGRITY_LEVEL, OWNERSHIP_LEVEL};
 use leat_node::server::Server;
 use leat_plan::graph::{Graph, NodeKind};
@@ -37,7 +36,7 @@ pub(super) async fn record(
     settings
 }
 
-/// A notice for each source whose existing records lack the watermarks that the graph waits for.
+/// A notice for each source whose several writers cannot record the watermarks that the graph waits for.
 pub(super) fn watermark_notices(server: &Server, catalog: &Catalog, graph: &Graph) -> Vec<String> {
     let (image, mut notices) = (server.image(), Vec::new());
     for (id, node) in graph.nodes.iter().enumerate() {
@@ -46,17 +45,11 @@ pub(super) fn watermark_notices(server: &Server, catalog: &Catalog, graph: &Grap
             && scan.source.start != StartPosition::Latest
             && graph.is_watermark_awaited(id)
             && let Some(topic) = image.topic(&scan.source.topic)
+            && progress::writers(catalog, topic.id).count() > 1
         {
-            let cause = if progress::writers(catalog, topic.id).count() > 1 {
-                "has several writers"
-            } else if TopicConfig::resolve(&topic.configs, &server.config()).cleanup_policy.compact {
-                "is compacted"
-            } else {
-                continue;
-            };
             notices.push(format!(
-                "Topic {} {cause}, so windows and joins can stay open until all its existing records are read. With \
-                 a long history, that takes more state and delays the first results.",
+                "Topic {} has several writers, so windows and joins can stay open until all its existing records are \
+                 read, which takes more state. One writer with UNION ALL, or START FROM LATEST, avoids that.",
                 topic.name
             ));
         }
