@@ -95,7 +95,10 @@ async fn a_replacement_deletes_only_the_rows_of_its_table() {
             "CREATE OR REPLACE MATERIALIZED VIEW totals AS SELECT who, COUNT(*) AS {column} FROM votes GROUP BY who;"
         )
     };
-    fixture.execute(&view("n")).await;
+    create_topic(&fixture, "totals", 1).await;
+    for column in ["first", "first", "n"] {
+        fixture.execute(&format!("{} SELECT * FROM totals;", view(column))).await;
+    }
     fixture.produce(ProducerRecord::to("totals").key("x").value("{}")).await;
     assert_refused(&mut fixture, &view("m"), "has rows that others wrote").await;
     fixture.stop();

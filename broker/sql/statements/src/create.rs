@@ -147,8 +147,8 @@ impl NewPipeline {
                     if old.definition().is_some_and(|old| definition.recreates_topic_of(old)) {
                         super::topics::delete(server, out.caller(), &[topic.clone().into()]).await?;
                         notices.push(format!("Topic {topic} is created anew, because its columns or formats change."));
-                    } else if restart::clear_table(pipelines, &old.statement, topic).await? {
-                        notices.push(format!("The rows that others wrote to topic {topic} stay in the table."));
+                    } else if restart::clear_table(pipelines, old, topic).await? {
+                        notices.push(format!("Any rows that others wrote to topic {topic} stay in the table."));
                     }
                 }
             }

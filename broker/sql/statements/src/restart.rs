@@ -1,7 +1,7 @@
 //! `CREATE OR REPLACE ... START FROM`: the rows that the replaced pipeline has left in its table.
 
 use leat_config::topic::TopicConfig;
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Statement, Topic};
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Topic};
 use leat_node::server::Server;
 use leat_plan::{PhysicalPlan, StartPosition, TombstonePolicy};
 use leat_protocol::records::BatchHeader;
@@ -44,7 +44,7 @@ pub(super) async fn check_starts_empty(
     if let Some(old) = old
         && replaces_all_rows(pipelines, old, new).await?
     {
-        let is_foreign = |row: &Row| !row.writer.is_some_and(|it| is_own_writer(&image, topic, &old.statement, it));
+        let is_foreign = |row: &Row| !row.writer.is_some_and(|it| is_own_writer(&image, topic, old, it));
         if old.definition().is_some_and(|old| new.definition.recreates_topic_of(old))
             && topic_rows::find(server, topic, is_foreign).await?.is_some()
         {
@@ -93,16 +93,19 @@ pub(super) async fn reads_all_history(server: &Server, plan: &PhysicalPlan) -> R
 }
 
 /// Whether the pipeline with the number `writer` has computed the table that `old` defines. An ended
-/// pipeline leaves no name, so it counts only if the table has created the topic.
-fn is_own_writer(image: &Image, topic: &Topic, old: &Statement, writer: u64) -> bool {
+/// pipeline leaves no name, so it counts only if the topic was empty before the table existed.
+fn is_own_writer(image: &Image, topic: &Topic, old: &CatalogEntry, writer: u64) -> bool {
+    let started_empty = topic.created_by.as_ref() == Some(&old.statement.name)
+        || old.definition().is_some_and(|it| it.is_materialized_view);
+    let old = &old.statement;
     let has_ended = || image.statements().all(|it| it.number != writer && !it.lineage.contains(&writer));
     writer == old.number
         || old.lineage.contains(&writer)
-        || (writer < old.compile_order && topic.created_by.as_ref() == Some(&old.name) && has_ended())
+        || (writer < old.compile_order && started_empty && has_ended())
 }
 
-/// Deletes the rows of a replaced pipeline. Returns whether others have written rows, which stay.
-pub(super) async fn clear_table(pipelines: &Pipelines, old: &Statement, topic: &str) -> Result<bool, Failure> {
+/// Deletes the rows of a replaced pipeline. Returns whether others may have written rows, which stay.
+pub(super) async fn clear_table(pipelines: &Pipelines, old: &CatalogEntry, topic: &str) -> Result<bool, Failure> {
     let image = pipelines.server.image();
     let topic = require(&image, topic)?;
     let is_own = |writer| is_own_writer(&image, topic, old, writer);
