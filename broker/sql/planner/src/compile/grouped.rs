@@ -3,7 +3,6 @@
 
 use super::ResultColumn;
 use super::aggregate::{GroupResolver, GroupingSets, is_set_list, require_level_5};
-use super::catalog::{Definition, SourceKind};
 use super::dependent_keys::add_dependent_keys;
 use super::fields::ResultFields;
 use super::query::{Item, ItemValue};
@@ -12,7 +11,7 @@ use super::session::{DialectRules, Session};
 use super::typer::{RowResolver, compile_expr, condition, location_of};
 use crate::sql::walk::{contains, find_all, item_expr};
 use crate::sql::{Error, Query, WindowClause};
-use leat_plan::{Aggregate, Body, CivilUnit, Emit, Field, Format, Window};
+use leat_plan::{Aggregate, CivilUnit, Emit, Field, Window};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
@@ -22,28 +21,6 @@ const DAY_MS: i64 = 86_400_000;
 
 /// Maximum number of windows that contain one row, from semantics version 3.
 const WINDOWS_PER_ROW_MAX: i64 = 100_000;
-
-/// Whether the source's rows update earlier rows. Rejects clauses that are not supported over an
-/// updating source.
-fn is_updating(query: &Query, definition: &Definition) -> Result<bool, Error> {
-    if definition.kind == SourceKind::Stream || definition.has_final_results() {
-        return Ok(false);
-    }
-    if query.window.is_some() || query.unnest().is_some() {
-        check_append_only(query, definition)?;
-    }
-    Ok(true)
-}
-
-/// Rejects a source that is not append-only.
-pub(super) fn check_append_only(query: &Query, definition: &Definition) -> Result<(), Error> {
-    if definition.kind == SourceKind::Stream || definition.has_final_results() {
-        return Ok(());
-    }
-    let at = query.window.as_ref().map_or(query.at, |window| window.at);
-    let error = Error::at(at, "this TABLE is not append-only, so it cannot be used with a window, OVER or UNNEST");
-    Err(error.expected("a STREAM, or a windowed table, whose final results are read; or CREATE MATERIALIZED VIEW"))
-}
 
 /// The hidden key that tells the rows of different grouping sets apart.
 const SET_KEY: &str = "_leat_key_set";
@@ -98,38 +75,6 @@ pub(super) fn contains_aggregate(expr: &ast::Expr) -> bool {
         }
         _ => false,
     }
-}
-
-/// Compiles the body of a grouped query.
-pub(super) fn compile_body(
-    query: &Query,
-    definition: &Definition,
-    scope: &Scope,
-    items: &[Item<'_>],
-    session: &Session,
-    notices: &mut Vec<String>,
-) -> Result<(Body, Vec<ResultColumn>, Format), Error> {
-    let is_over_table = is_updating(query, definition)?;
-    check_descriptor(query, definition, scope)?;
-    let Grouping { mut aggregate, columns, sets: None, .. } =
-        compile_aggregate(query, is_over_table, scope, items, &[], session, notices)?
-    else {
-        return Err(Error::at(query.at, "grouping sets need an operator graph"));
-    };
-    if session.has_graphs() && definition.watermark_from_writer {
-        wait_for_session_end(&mut aggregate);
-    }
-    if is_over_table && !keeps_empty_groups(&aggregate, scope.rules) {
-        let has_rows = super::aggregate::has_rows(&mut aggregate);
-        aggregate.having = Some(match aggregate.having {
-            Some(having) => Expr::And(having.into(), has_rows.into()),
-            None => has_rows,
-        });
-    }
-    for key in &mut aggregate.keys {
-        key.expr = super::strict::canonical(key.expr.clone(), &key.data_type, scope.rules);
-    }
-    Ok((Body::Aggregate(Box::new(aggregate)), columns, Format::Json))
 }
 
 /// Keeps a session open while the watermark is at its end. A row of that time is not late and
@@ -380,29 +325,6 @@ pub(super) fn resolve_alias<'a>(expr: &ast::Expr, scope: &Scope, items: &[Item<'
         ItemValue::Expr(expr) => Some(expr),
         ItemValue::Column(..) => None,
     })
-}
-
-/// Checks that a window's `DESCRIPTOR` names the event time.
-fn check_descriptor(query: &Query, definition: &Definition, scope: &Scope) -> Result<(), Error> {
-    let is_session = query.window.as_ref().is_some_and(|it| matches!(it.shape, leat_plan::Window::Session { .. }));
-    if is_session && definition.micros_event_time().is_some() {
-        super::time::note_session_precision();
-    }
-    let Some(WindowClause { descriptor: Some(descriptor), qualifier, .. }) = &query.window else { return Ok(()) };
-    if let Some(qualifier) = qualifier.as_ref().filter(|qualifier| !scope.is_qualifier(qualifier)) {
-        return Err(Error::at(qualifier.at, format!("'{}' matches no source in FROM", qualifier.text)));
-    }
-    match definition.time_column.and_then(|at| definition.columns.get(at)) {
-        Some(time_column) if descriptor.matches(&time_column.name) => Ok(()),
-        Some(time_column) => {
-            let error = Error::at(descriptor.at, format!("'{}' is not the event time", descriptor.text));
-            Err(error.expected(format!("'{}', which WATERMARK FOR names", time_column.name)))
-        }
-        None => {
-            let error = Error::at(descriptor.at, format!("'{}' has no watermark", descriptor.text));
-            Err(error.expected(format!("WATERMARK FOR in the definition of '{}'", definition.name)))
-        }
-    }
 }
 
 /// Whether a row would be in more windows than version 3 allows.

@@ -4,17 +4,15 @@
 use super::ResultColumn;
 use super::aggregate::{aggregate_call, is_aggregate};
 use super::call::{arguments, integer_literal};
-use super::catalog::Definition;
 use super::fields::ResultFields;
 use super::insert::eval_constant;
 use super::named_window::{only_in_batch, window_spec};
-use super::output::key_format_of;
-use super::query::{CompiledBody, Item, ItemValue, check_ungrouped};
+use super::query::{Item, ItemValue, check_ungrouped};
 use super::scope::{Scope, TypedExpr};
 use super::session::{DialectRules, Session};
 use super::typer::{Resolver, RowResolver, compile_expr, condition, location_of};
 use crate::sql::{Error, Query};
-use leat_plan::{AggregateCall, Body, Field, Frame, FrameBound, Function, Lag, Over};
+use leat_plan::{AggregateCall, Field, Frame, FrameBound, Function, Lag, Over};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits, WindowType};
@@ -46,21 +44,6 @@ const FIRST_RESULT_COLUMN: usize = usize::MAX / 2;
 enum ResultSlot {
     Call { frame: usize, call: usize },
     Lag(usize),
-}
-
-/// Compiles the body of a query with `OVER`.
-pub(super) fn compile_body(
-    query: &Query,
-    definition: &Definition,
-    scope: &Scope,
-    items: &[Item<'_>],
-    session: &Session,
-) -> Result<CompiledBody, Error> {
-    super::grouped::check_append_only(query, definition)?;
-    let rowtime = crate::sql::Identifier { text: "ROWTIME".to_owned(), quoted: false, schema: None, at: query.at };
-    let (over, columns) = compile_over(query, scope, &[scope.column(&rowtime)?.expr], items, session)?;
-    let key_format = key_format_of(definition, &over.key);
-    Ok((Body::Over(Box::new(over)), columns, key_format))
 }
 
 /// Compiles `OVER` for the rows of a scope. They must be ordered by one of `event_times`.

@@ -1,34 +1,18 @@
-//! Compiles a `SELECT` over a stream to a plan.
+//! The parts of a `SELECT` that all planners share: its source, its items and its key.
 
-use super::ResultColumn;
-use super::catalog::{Bound, Catalog, Definition, Dialect, SourceKind};
+use super::catalog::{Bound, Catalog, Definition, Dialect};
 use super::column_namer::ColumnNamer;
-use super::fields::ResultFields;
 use super::nested;
-use super::output::{has_window, key_format_of, output_of};
-use super::scope::{Scope, TypedExpr, prune};
+use super::scope::{Scope, TypedExpr};
 use super::session::{DialectRules, Session};
-use super::typer::{RowResolver, compile_expr, condition, location_of};
+use super::typer::{RowResolver, compile_expr, location_of};
 use crate::sql::{Error, Query};
-use leat_plan::{Body, Field, Format, KeySource, Plan, Source, StartPosition, TombstonePolicy};
+use leat_plan::{Field, Source, StartPosition, TombstonePolicy};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 use sqlparser::ast::{self, SelectItem};
 use sqlparser::tokenizer::Location;
-
-/// A compiled query whose output topic is not set yet.
-#[derive(Debug)]
-pub(super) struct PlannedQuery {
-    pub(super) plan: Plan,
-    pub(super) columns: Vec<ResultColumn>,
-    pub(super) notices: Vec<String>,
-    pub(super) windowed: bool,
-    /// How far result rows may be ahead of the wall clock, in milliseconds.
-    pub(super) max_future_ms: Option<i64>,
-    /// The upstream join pipeline, if one is needed.
-    pub(super) upstream_join: Option<Box<PlannedQuery>>,
-}
 
 /// An item of a `SELECT`.
 #[derive(Debug, Clone)]
@@ -289,114 +273,6 @@ pub(super) fn scope_of(query: &Query, definition: &Definition, session: &Session
     Ok(scope)
 }
 
-/// Plans a query over a stream.
-pub(super) fn plan(query: &Query, catalog: &Catalog, session: &Session) -> Result<PlannedQuery, Error> {
-    check_supported(query)?;
-    if !query.min_offsets.is_empty() {
-        return Err(Error::at(query.at, "AT LEAST OFFSET is only allowed in a pull query, without EMIT"));
-    }
-    let definition = source_of(query, catalog)?;
-    if definition.is_pipeline_stats_table() {
-        let error = Error::at(query.at, format!("'{}' has no topic that a pipeline could read", definition.name));
-        return Err(error.expected("SELECT without EMIT"));
-    }
-    if definition.key_window.is_some() && !session.has_graphs() {
-        return Err(needs_version_3(query.at, "a source with a window_type"));
-    }
-    if let Some(clause) = &query.join() {
-        let needs_two_pipelines = super::grouped::is_grouped(query) || query.has_over || query.window.is_some();
-        return match needs_two_pipelines {
-            true => super::join_pipeline::plan(query, clause, definition, catalog, session),
-            false => super::join::plan(query, clause, definition, catalog, session, None),
-        };
-    }
-    plan_in_scope(query, definition, scope_of(query, definition, session)?, session)
-}
-
-/// Plans a query whose names are resolved in `scope`. Any join has already been split off.
-pub(super) fn plan_in_scope(
-    query: &Query,
-    definition: &Definition,
-    scope: Scope,
-    session: &Session,
-) -> Result<PlannedQuery, Error> {
-    let filter = query.select.selection.as_ref();
-    let filter = filter.map(|filter| condition(filter, &mut RowResolver(&scope))).transpose()?;
-    let items = items(query, &scope, session)?;
-    let mut notices = Vec::new();
-    let is_aggregation = super::grouped::is_grouped(query);
-    let (body, columns, key_format) = if is_aggregation {
-        super::grouped::compile_body(query, definition, &scope, &items, session, &mut notices)?
-    } else if query.has_over {
-        super::over::compile_body(query, definition, &scope, &items, session)?
-    } else {
-        project(query, definition, &scope, &items, session)?
-    };
-    let mut source = source(query, definition, session);
-    source.final_results_only = definition.has_final_results() && body.is_shuffled();
-    let rules = session.rules(definition.dialect);
-    let mut output = output_of(definition, body.fields(), has_window(&body), key_format, rules);
-    output.is_table = is_aggregation || definition.kind == SourceKind::Table;
-    let keeps_key = matches!(&body, Body::Project { key, .. } if rules.has_flink_records || !key.is_empty());
-    if keeps_key && query.partition_by.is_empty() && !rules.is_v1() {
-        output.key_source = KeySource::Record;
-    }
-    let is_projection = matches!(body, Body::Project { .. });
-    if !rules.is_v1() && is_projection {
-        // No operator waits for the event time of these rows, so future timestamps are harmless.
-        source.max_future_ms = None;
-        output.keeps_headers = rules.has_ksql_records || definition.kind == SourceKind::Table;
-    }
-    if rules.has_ksql_records {
-        source.tombstones =
-            if definition.kind == SourceKind::Stream { TombstonePolicy::Forward } else { TombstonePolicy::Reject };
-        source.min_event_time_ms = Some(0);
-    }
-    let windowed = has_window(&body);
-    let mut plan = Plan { source, filter, explode: scope.exploded(), body, output };
-    plan.source.columns = prune_columns(&mut plan, definition);
-    Ok(PlannedQuery { plan, columns, notices, windowed, max_future_ms: definition.max_future_ms, upstream_join: None })
-}
-
-/// Returns the source columns that the plan's expressions use, and renumbers the columns in those
-/// expressions to match.
-pub(super) fn prune_columns(plan: &mut Plan, definition: &Definition) -> Vec<leat_plan::Column> {
-    let mut expressions: Vec<&mut Expr> = Vec::new();
-    expressions.extend(plan.source.event_time.as_mut());
-    expressions.extend(plan.filter.as_mut());
-    expressions.extend(&mut plan.explode);
-    match &mut plan.body {
-        Body::Project { key, value } => expressions.extend(key.iter_mut().chain(value).map(|field| &mut field.expr)),
-        Body::Join(join) => {
-            expressions
-                .extend(join.stream_keys.iter_mut().map(|field| &mut field.expr).chain(&mut join.stream_projection));
-        }
-        Body::Over(over) => {
-            expressions.extend(over.keys.iter_mut().map(|field| &mut field.expr).chain(&mut over.projection));
-            expressions.extend(over.lags.iter_mut().map(|lag| &mut lag.argument));
-            for call in over.frames.iter_mut().flat_map(|frame| &mut frame.calls) {
-                expressions.extend(call.argument.iter_mut().chain(&mut call.filter));
-            }
-        }
-        Body::Aggregate(aggregate) => {
-            expressions.extend(aggregate.keys.iter_mut().map(|field| &mut field.expr));
-            for call in &mut aggregate.calls {
-                expressions.extend(call.argument.as_mut());
-                expressions.extend(call.filter.as_mut());
-            }
-        }
-    }
-    prune(definition, &mut expressions)
-}
-
-pub(super) fn source(query: &Query, definition: &Definition, session: &Session) -> Source {
-    let start = start_position(query.start.as_ref(), definition, session).unwrap_or(StartPosition::Earliest);
-    Source {
-        idle_keeps_empty_windows: !session.rules(definition.dialect).is_v1(),
-        ..source_from(definition, start, session)
-    }
-}
-
 /// Where reading starts, unless nothing specifies it.
 pub(super) fn start_position(
     start_from: Option<&StartPosition>,
@@ -447,40 +323,6 @@ pub(super) fn source_from(definition: &Definition, start: StartPosition, session
         bounded: definition.bound == Bound::Latest,
         uses_log_append_time: definition.append_time,
     }
-}
-
-pub(super) type CompiledBody = (Body, Vec<ResultColumn>, Format);
-
-/// Compiles a projection: each row becomes one record.
-fn project(
-    query: &Query,
-    definition: &Definition,
-    scope: &Scope,
-    items: &[Item<'_>],
-    session: &Session,
-) -> Result<CompiledBody, Error> {
-    check_ungrouped(query, "WHERE")?;
-    if let Some(window) = &query.window {
-        return Err(Error::at(window.at, "this window needs GROUP BY or an aggregate").expected("GROUP BY"));
-    }
-    let rules = session.rules(definition.dialect);
-    let mut resolver = RowResolver(scope);
-    let mut key = partition_key(query, scope, session)?;
-    let keeps_key = query.partition_by.is_empty();
-    let source_key = definition.key_fields();
-    if keeps_key {
-        key.clone_from(&source_key);
-    }
-    let mut fields = ResultFields::new(key);
-    for item in if keeps_key { items.to_vec() } else { with_source_key_last(items, &source_key, rules) } {
-        let typed = item.compile(&mut resolver)?;
-        // Selecting a key column names the key field. `AS_VALUE(column)` is a different expression,
-        // so it becomes a copy in the value.
-        fields.add(&item.name, typed, true);
-    }
-    let ResultFields { key, value, columns, .. } = fields;
-    let key_format = if keeps_key { definition.key_format } else { key_format_of(definition, &key) };
-    Ok((Body::Project { key, value }, columns, key_format))
 }
 
 /// The key that `PARTITION BY` gives the results.

@@ -2,22 +2,14 @@
 
 use super::catalog::{Catalog, Definition, Dialect, SourceKind};
 use super::insert::resolve_source;
-use super::join_pipeline::connect;
-use super::logical::{self, lineage::Lineage};
-use super::output::output_definition;
-use super::query::{self, PlannedQuery};
+use super::query;
 use super::schemas::{self, FormatOptions};
 use super::session::{self, Session};
 use super::source::{Options, define};
-use super::windowed_source::key_window_kind;
-use super::{Action, Compiled, bind};
+use super::{Action, Compiled, bind, legacy, logical};
 use crate::sql::{CreateAs, Error, Identifier, ObjectKind, Query, Statement, StatementKind};
-use leat_plan::{
-    Body, Conventions, Emit, Encoding, Field, Format, KeyWindow, KeyWindowKind, Output, Placement, Plan, ProtobufNulls,
-    StartPosition, TombstonePolicy,
-};
+use leat_plan::{Conventions, Emit, Encoding, Field, Format, KeyWindow, KeyWindowKind, Output, ProtobufNulls};
 use leat_values::SqlState;
-use sqlparser::tokenizer::Location;
 
 /// Compiles a statement against a catalog and a session.
 ///
@@ -98,7 +90,7 @@ fn run_compiler(
 fn action(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
     let mut compiled = compile_kind(kind, catalog, session)?;
     if session.lowers_linear_plans() {
-        super::engine::prefer_graph(&mut compiled.action, catalog, &mut compiled.notices);
+        legacy::prefer_graph(&mut compiled.action, catalog, &mut compiled.notices);
     }
     if session.has_graph_engine() {
         logical::output::finish(&mut compiled.action, catalog)?;
@@ -124,9 +116,9 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
             Action::Define { definition, already_exists, replaces }
         }
         StatementKind::CreateAs(create) if session.has_graphs() => return bind::create(create, catalog, session),
-        StatementKind::CreateAs(create) => return create_linear(create, catalog, session),
+        StatementKind::CreateAs(create) => return legacy::create(create, catalog, session),
         StatementKind::InsertSelect { into, columns, query } => {
-            let insert = if session.has_graphs() { bind::insert } else { super::insert_select::insert_linear };
+            let insert = if session.has_graphs() { bind::insert } else { legacy::insert };
             return insert(into, &target_columns(into, columns, catalog, session), query, catalog, session);
         }
         StatementKind::InsertValues { into, columns, rows } => {
@@ -316,80 +308,6 @@ pub(super) fn check_no_limit(query: &Query) -> Result<(), Error> {
     Err(Error::at(query.at, format!("LIMIT {limit} is only allowed in a standalone SELECT, or after ORDER BY")))
 }
 
-/// Compiles `CREATE ... AS` to a linear plan.
-pub(super) fn create_linear(create: &CreateAs, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    let (already_exists, replaces) = existing(&create.name, create.if_not_exists, create.or_replace, catalog)?;
-    if create.is_materialized_view {
-        return Err(query::needs_version_3(create.name.at, "a materialized view"));
-    }
-    if let Some(column) = create.columns.first() {
-        return Err(query::needs_version_3(column.at, "a list of columns for a view"));
-    }
-    let mut planned = query::plan(&query::flatten(&create.query)?, catalog, session)?;
-    let source = query::source_of(&create.query, catalog)?;
-    let is_aggregation = matches!(planned.plan.body, Body::Aggregate(_));
-    check_no_limit(&create.query)?;
-    let mismatch = match create.kind {
-        ObjectKind::Stream if is_aggregation => Some("a SELECT that aggregates creates a TABLE"),
-        ObjectKind::Table
-            if !is_aggregation
-                && session.rules(source.dialect).creates_tables_by_key
-                && source.kind == SourceKind::Stream =>
-        {
-            Some("a SELECT without GROUP BY over a STREAM creates a STREAM")
-        }
-        _ => None,
-    };
-    if let Some(message) = mismatch {
-        return Err(Error::at(create.name.at, message));
-    }
-    let replicas = output(create, source, &mut planned, session)?;
-    let intermediate = connect(&mut planned, replicas, source);
-    let upstream_join = planned
-        .upstream_join
-        .take()
-        .zip(intermediate)
-        .map(|(upstream_join, intermediate)| Box::new((upstream_join.plan, intermediate)));
-    let retention_ms = Options(&create.settings).number("retention_ms")?;
-    let watermark_from_writer = session.has_graphs() && planned.plan.output.time.is_none();
-    let mut definition =
-        Definition { retention_ms, watermark_from_writer, ..output_definition(&planned, source.dialect, replicas) };
-    definition.inherit_types(planned.plan.body.fields(), &Lineage::of_plan(&planned.plan, source), &[source], session);
-    let has_start_position = create.query.start.is_some();
-    let plan = planned.plan.into();
-    let action = Action::Create { plan, definition, already_exists, replaces, has_start_position, upstream_join };
-    Ok(Compiled { action, notices: planned.notices })
-}
-
-/// Whether each source row maps to one row with the same key.
-fn is_row_by_row(query: &Query, plan: &Plan) -> bool {
-    matches!(plan.body, Body::Project { .. }) && query.partition_by.is_empty() && plan.explode.is_empty()
-}
-
-/// Configures the plan's output, and returns the topic's replication factor, if specified.
-fn output(
-    create: &CreateAs,
-    source: &Definition,
-    planned: &mut PlannedQuery,
-    session: &Session,
-) -> Result<Option<i16>, Error> {
-    let is_table_projection = !session.rules(source.dialect).is_v1()
-        && source.kind == SourceKind::Table
-        && is_row_by_row(&create.query, &planned.plan);
-    if is_table_projection && create.kind == ObjectKind::Table {
-        planned.plan.source.tombstones = TombstonePolicy::Delete;
-        planned.windowed = source.windowed;
-    }
-    let Plan { output, body, .. } = &mut planned.plan;
-    output.is_table = create.kind == ObjectKind::Table && (is_table_projection || matches!(body, Body::Aggregate(_)));
-    if session.has_graphs() {
-        output.placement = Placement::GroupKey;
-    }
-    let kind = if let Body::Aggregate(aggregate) = body { key_window_kind(&aggregate.window) } else { None };
-    let window = planned.windowed.then_some(ResultWindow { kind });
-    configure_output(create, source, output, body.fields(), window, session, &mut planned.notices)
-}
-
 /// The window whose bounds are the last two fields of a result's key.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ResultWindow {
@@ -548,7 +466,6 @@ pub(super) fn select(
     }
     let query = &query::flatten(query)?;
     let source = query::source_of(query, catalog)?;
-    let mut is_snapshot_query = false;
     if query.emit.is_none() {
         let supports_pull_query = source.materialized || source.kind == SourceKind::Table;
         if supports_pull_query && query.window.is_none() && query.join().is_none() {
@@ -559,42 +476,11 @@ pub(super) fn select(
                 pull => Ok(Compiled { action: pull?, notices: Vec::new() }),
             };
         }
-        is_snapshot_query = source.dialect == Dialect::Ksql;
-        if is_snapshot_query && (super::grouped::is_grouped(query) || query.has_over || query.window.is_some()) {
-            return Err(missing_emit_error(source, query.source().map_or(query.at, |from| from.at)));
-        }
     }
-    let mut planned = query::plan(query, catalog, session)?;
-    if is_snapshot_query {
-        // Without EMIT, return only the rows that currently exist, as ksqlDB does.
-        planned.plan.source.bounded = true;
-        planned.plan.source.start = query.start.clone().unwrap_or(StartPosition::Earliest);
-        planned.notices.clear();
-    }
-    if matches!(planned.plan.source.start, StartPosition::Savepoint(_)) {
-        return Err(savepoint_error(query));
-    }
-    // The client receives JSON regardless of the topic's format.
-    (planned.plan.output.key_format, planned.plan.output.value_format) = (Format::Json, Format::Json);
-    if source.dialect.is_standard() {
-        planned.plan.output.timestamps = leat_plan::TimestampFormat::Sql;
-    }
-    connect(&mut planned, None, source);
-    let upstream_join = planned.upstream_join.map(|upstream_join| Box::new(upstream_join.plan));
-    let action =
-        Action::Push { plan: Box::new(planned.plan), upstream_join, columns: planned.columns, limit: query.limit };
-    Ok(Compiled { action, notices: planned.notices })
+    legacy::select(query, source, catalog, session)
 }
 
 pub(super) fn savepoint_error(query: &Query) -> Error {
     Error::at(query.at, "a query cannot start from a savepoint")
         .expected("CREATE ... AS SELECT ... START FROM SAVEPOINT")
-}
-
-fn missing_emit_error(source: &Definition, at: Location) -> Error {
-    let reason = match source.kind {
-        SourceKind::Stream => "an unbounded stream",
-        SourceKind::Table => "a table, and a pull query cannot have a window or a join",
-    };
-    Error::at(at, format!("'{}' is {reason}", source.name)).expected("EMIT CHANGES at the end")
 }

@@ -10,7 +10,7 @@ use crate::compile::grouped::is_grouped;
 use crate::compile::output::topic_definition;
 use crate::compile::session::{MATERIALIZED_SETTING, Session};
 use crate::compile::source::Options;
-use crate::compile::statement::{ResultWindow, check_no_limit, configure_output, create_linear, existing};
+use crate::compile::statement::{ResultWindow, check_no_limit, configure_output, existing};
 use crate::compile::windowed_source::key_window_kind;
 use crate::compile::{Action, Compiled, View};
 use crate::optimize::unique_keys;
@@ -36,7 +36,7 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
         check_no_limit(query)?;
     }
     if has_pipeline && create.columns.is_empty() && is_plain_window(query, catalog, session) {
-        let mut compiled = create_linear(create, catalog, session)?;
+        let mut compiled = crate::compile::legacy::create(create, catalog, session)?;
         if let Action::Create { definition, .. } = &mut compiled.action {
             definition.view = view(query.source().and_then(|name| catalog.find(name)).cloned().into_iter().collect());
         }

@@ -7,7 +7,7 @@ use super::{Binder, Changes, is_plain_window};
 use crate::compile::catalog::{Catalog, Definition, Dialect, SourceKind};
 use crate::compile::coerce::coerce_narrowing;
 use crate::compile::insert::resolve_target;
-use crate::compile::insert_select::{insert_linear, match_by_name, match_by_position, set_target};
+use crate::compile::insert_select::{match_by_name, match_by_position, set_target};
 use crate::compile::session::Session;
 use crate::compile::typer::RowResolver;
 use crate::compile::{Action, Compiled, ConnectorKind};
@@ -31,7 +31,7 @@ pub(in crate::compile) fn insert(
         && target.connector.is_none()
         && target.row_checks().is_empty()
         && is_plain_window(query, catalog, session)
-        && let Ok(compiled) = insert_linear(into, columns, query, catalog, session)
+        && let Ok(compiled) = crate::compile::legacy::insert(into, columns, query, catalog, session)
         && replaces_own_results(&compiled.action)
     {
         return Ok(compiled);

@@ -349,5 +349,5 @@ pub(super) fn is_plain_window(query: &Query, catalog: &Catalog, session: &Sessio
         && query.window.is_some()
         && !query.has_over
         && !check::has_hints(&query, session)
-        && super::query::plan(&query, catalog, session).is_ok()
+        && super::legacy::plan(&query, catalog, session).is_ok()
 }

@@ -4,8 +4,8 @@
 //! The lists beside this file are those of release 0.3.0 and never grow, so whatever is added later is
 //! found without a change here. If a stored type is renamed, rename it in `types.txt`.
 
+use super::legacy::lower;
 use super::{Action, Catalog, DIALECT_SETTING, Dialect, MATERIALIZED_SETTING, Session, bind, compile};
-use crate::optimize::lower;
 use crate::sql::walk::{find_all, function_name};
 use crate::sql::{ColumnOrigin, Query, Statement, StatementKind, parse_type_name};
 use leat_plan::{Emit, PhysicalPlan, Plan, StoredNames};

@@ -1,17 +1,15 @@
 //! Compiles a stream-table join: the projection of each side (the values that the plan calls
 //! "carried"), and expressions over both.
 
-use super::ResultColumn;
-use super::catalog::{Catalog, Definition, SourceKind};
-use super::fields::ResultFields;
-use super::output::{key_format_of, output_of};
-use super::query::{
-    Item, ItemValue, PlannedQuery, check_ungrouped, implicit_name, items_in_scopes, prune_columns, scope_of, source,
-    source_from,
-};
-use super::scope::{Scope, TypedExpr, prune};
-use super::session::{DialectRules, Session};
-use super::typer::{Resolver, RowResolver, compile_expr, condition, location_of};
+use super::query::{PlannedQuery, prune_columns, source};
+use crate::compile::ResultColumn;
+use crate::compile::catalog::{Catalog, Definition, SourceKind};
+use crate::compile::fields::ResultFields;
+use crate::compile::output::{key_format_of, output_of};
+use crate::compile::query::{Item, ItemValue, check_ungrouped, implicit_name, items_in_scopes, scope_of, source_from};
+use crate::compile::scope::{Scope, TypedExpr, prune};
+use crate::compile::session::{DialectRules, Session};
+use crate::compile::typer::{Resolver, RowResolver, compile_expr, condition, location_of};
 use crate::sql::walk::conjuncts;
 use crate::sql::{Error, Identifier, JoinClause, Query};
 use leat_plan::{Body, ColumnOrigin, Field, Join, Plan, Source, StartPosition};

@@ -7,9 +7,10 @@ mod ignored;
 pub use self::differences::differences;
 
 use self::ignored::{ignored_harmlessly, ignored_wrongly};
-use super::grouped::has_too_many_windows;
 use super::query::{self, PlannedQuery};
-use super::{Action, Catalog, Definition, Dialect, RULES_SETTING, Session, View, compile};
+use crate::compile::grouped::has_too_many_windows;
+use crate::compile::query::flatten;
+use crate::compile::{Action, Catalog, Definition, Dialect, RULES_SETTING, Session, View, compile};
 use crate::sql::walk::item_expr;
 use crate::sql::{Query, Statement, StatementKind};
 
@@ -81,7 +82,7 @@ fn plan_view(view: &View) -> Option<PlannedQuery> {
     let mut catalog = Catalog::new();
     catalog.aliases = view.session.aliases();
     view.inputs.iter().for_each(|input| catalog.put(input.clone()));
-    let query = query::flatten(&view.query).ok().filter(|_| view.columns.is_empty())?;
+    let query = flatten(&view.query).ok().filter(|_| view.columns.is_empty())?;
     query::plan(&query, &catalog, &with_version_2(&view.session)).ok()
 }
 

@@ -1,12 +1,12 @@
 //! Compiles a join that also aggregates or has `OVER`. It needs two pipelines: the first joins, and
 //! writes the columns that the second uses to an intermediate topic.
 
-use super::catalog::{Catalog, Definition, DefinitionColumn};
 use super::join;
 use super::output::output_definition;
 use super::query::{self, PlannedQuery};
-use super::scope::Scope;
-use super::session::Session;
+use crate::compile::catalog::{Catalog, Definition, DefinitionColumn};
+use crate::compile::scope::Scope;
+use crate::compile::session::Session;
 use crate::sql::{Error, JoinClause, Query};
 use leat_plan::{ColumnOrigin, Format, JOINED_SUFFIX, Source, StartPosition, Unwrapped};
 use leat_values::expr::Expr;

@@ -17,7 +17,7 @@ use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 
 pub(crate) use self::query::lower_query;
-use super::expressions::substitute;
+use crate::optimize::expressions::substitute;
 
 const TRUE: Expr = Expr::Literal(Value::Bool(true));
 const NULL: Expr = Expr::Literal(Value::Null);

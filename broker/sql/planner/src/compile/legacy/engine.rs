@@ -5,11 +5,12 @@ use leat_plan::graph::NodeKind;
 use leat_plan::{Aggregate, Body, Emit, Plan, Window};
 use leat_values::expr::Expr;
 
-use super::fields::selected;
-use super::grouped::has_too_many_windows;
-use super::logical::lineage::Lineage;
-use super::{Action, Catalog, GraphQuery};
-use crate::optimize::{encode, lower, lower_query};
+use super::lower::{lower, lower_query};
+use crate::compile::fields::selected;
+use crate::compile::grouped::has_too_many_windows;
+use crate::compile::logical::lineage::Lineage;
+use crate::compile::{Action, Catalog, GraphQuery};
+use crate::optimize::encode;
 
 const LINEAR_NOTICE: &str = "To write what its rules version always has, this pipeline runs on the linear engine, and \
     stops if its state does not fit in memory. Rules version 3 has no such limit.";
@@ -35,7 +36,7 @@ impl GraphQuery {
 }
 
 /// Replaces the linear plan of an action by its graph.
-pub(super) fn prefer_graph(action: &mut Action, catalog: &Catalog, notices: &mut Vec<String>) {
+pub(in crate::compile) fn prefer_graph(action: &mut Action, catalog: &Catalog, notices: &mut Vec<String>) {
     match action {
         Action::Create { plan, .. } | Action::Insert { plan, .. } => {
             let Some(linear) = plan.linear() else { return };
@@ -51,7 +52,7 @@ pub(super) fn prefer_graph(action: &mut Action, catalog: &Catalog, notices: &mut
             let is_bounded = graph.sources().next().is_some_and(|source| source.bounded);
             let lineage = catalog.get(&plan.source.name).map(|it| Lineage::of_plan(plan, it)).unwrap_or_default();
             *action = Action::Query(Box::new(GraphQuery {
-                fatal_rows: super::FatalRows::None,
+                fatal_rows: crate::compile::FatalRows::None,
                 graph,
                 result_types: fields.iter().map(|field| lineage.type_of(field).into()).collect(),
                 columns: fields.into_iter().map(|field| (field.name, field.data_type)).collect(),

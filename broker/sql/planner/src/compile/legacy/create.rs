@@ -1,0 +1,89 @@
+//! Compiles `CREATE ... AS` to a linear plan.
+
+use super::join_pipeline::connect;
+use super::output::output_definition;
+use super::query::{self, PlannedQuery};
+use crate::compile::catalog::{Catalog, Definition, SourceKind};
+use crate::compile::logical::lineage::Lineage;
+use crate::compile::query::{flatten, needs_version_3, source_of};
+use crate::compile::session::Session;
+use crate::compile::source::Options;
+use crate::compile::statement::{ResultWindow, check_no_limit, configure_output, existing};
+use crate::compile::windowed_source::key_window_kind;
+use crate::compile::{Action, Compiled};
+use crate::sql::{CreateAs, Error, ObjectKind, Query};
+use leat_plan::{Body, Placement, Plan, TombstonePolicy};
+
+/// Compiles `CREATE ... AS` to a linear plan.
+pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
+    let (already_exists, replaces) = existing(&create.name, create.if_not_exists, create.or_replace, catalog)?;
+    if create.is_materialized_view {
+        return Err(needs_version_3(create.name.at, "a materialized view"));
+    }
+    if let Some(column) = create.columns.first() {
+        return Err(needs_version_3(column.at, "a list of columns for a view"));
+    }
+    let mut planned = query::plan(&flatten(&create.query)?, catalog, session)?;
+    let source = source_of(&create.query, catalog)?;
+    let is_aggregation = matches!(planned.plan.body, Body::Aggregate(_));
+    check_no_limit(&create.query)?;
+    let mismatch = match create.kind {
+        ObjectKind::Stream if is_aggregation => Some("a SELECT that aggregates creates a TABLE"),
+        ObjectKind::Table
+            if !is_aggregation
+                && session.rules(source.dialect).creates_tables_by_key
+                && source.kind == SourceKind::Stream =>
+        {
+            Some("a SELECT without GROUP BY over a STREAM creates a STREAM")
+        }
+        _ => None,
+    };
+    if let Some(message) = mismatch {
+        return Err(Error::at(create.name.at, message));
+    }
+    let replicas = output(create, source, &mut planned, session)?;
+    let intermediate = connect(&mut planned, replicas, source);
+    let upstream_join = planned
+        .upstream_join
+        .take()
+        .zip(intermediate)
+        .map(|(upstream_join, intermediate)| Box::new((upstream_join.plan, intermediate)));
+    let retention_ms = Options(&create.settings).number("retention_ms")?;
+    let watermark_from_writer = session.has_graphs() && planned.plan.output.time.is_none();
+    let mut definition =
+        Definition { retention_ms, watermark_from_writer, ..output_definition(&planned, source.dialect, replicas) };
+    definition.inherit_types(planned.plan.body.fields(), &Lineage::of_plan(&planned.plan, source), &[source], session);
+    let has_start_position = create.query.start.is_some();
+    let plan = planned.plan.into();
+    let action = Action::Create { plan, definition, already_exists, replaces, has_start_position, upstream_join };
+    Ok(Compiled { action, notices: planned.notices })
+}
+
+/// Whether each source row maps to one row with the same key.
+fn is_row_by_row(query: &Query, plan: &Plan) -> bool {
+    matches!(plan.body, Body::Project { .. }) && query.partition_by.is_empty() && plan.explode.is_empty()
+}
+
+/// Configures the plan's output, and returns the topic's replication factor, if specified.
+fn output(
+    create: &CreateAs,
+    source: &Definition,
+    planned: &mut PlannedQuery,
+    session: &Session,
+) -> Result<Option<i16>, Error> {
+    let is_table_projection = !session.rules(source.dialect).is_v1()
+        && source.kind == SourceKind::Table
+        && is_row_by_row(&create.query, &planned.plan);
+    if is_table_projection && create.kind == ObjectKind::Table {
+        planned.plan.source.tombstones = TombstonePolicy::Delete;
+        planned.windowed = source.windowed;
+    }
+    let Plan { output, body, .. } = &mut planned.plan;
+    output.is_table = create.kind == ObjectKind::Table && (is_table_projection || matches!(body, Body::Aggregate(_)));
+    if session.has_graphs() {
+        output.placement = Placement::GroupKey;
+    }
+    let kind = if let Body::Aggregate(aggregate) = body { key_window_kind(&aggregate.window) } else { None };
+    let window = planned.windowed.then_some(ResultWindow { kind });
+    configure_output(create, source, output, body.fields(), window, session, &mut planned.notices)
+}
