@@ -17,10 +17,11 @@ use super::partition::{Partition, Replica};
 use super::record::{
     Batch, BrokerConfigChanged, BrokerJoined, BrokerRegistered, BrokerUnregistered, ConfigEntry, GroupConfigChanged,
     Kind, MetadataReplica, PartitionReassigned, PartitionsAdded, PipelinePaused, Placement, ProducerIdsAllocated,
-    ReassignmentCompleted, Record, StatementDropped, StatementStored, TopicConfigChanged, TopicCreated, TopicDeleted,
+    ReassignmentCompleted, Record, StatementDropped, StatementResolved, StatementStored, TopicConfigChanged,
+    TopicCreated, TopicDeleted,
 };
 use super::schemas::SchemaError;
-use super::statement::{GENERATIONS_MAX, PLAN_BYTES_MAX, Statement};
+use super::statement::{GENERATIONS_MAX, PLAN_BYTES_MAX, RESOLUTION_BYTES_MAX, Statement};
 use super::topic::Topic;
 
 /// What an applied record returns to its proposer.
@@ -182,6 +183,7 @@ impl Image {
             Some(Kind::OthersLost(record)) => self.remove_lost_brokers(record)?,
             Some(Kind::ProducerIdsAllocated(record)) => self.allocate_producer_ids(record)?,
             Some(Kind::StatementStored(record)) => self.store_statement(record)?,
+            Some(Kind::StatementResolved(record)) => self.resolve_statement(record)?,
             Some(Kind::StatementDropped(record)) => self.drop_statement(record),
             Some(Kind::PipelinePaused(record)) => self.pause_pipeline(record)?,
             Some(Kind::SavepointStarted(record)) => self.start_savepoint(record)?,
@@ -466,6 +468,7 @@ impl Image {
         if record.plan.len() > PLAN_BYTES_MAX {
             return Err(RecordError::Invalid("its plan is larger than 1 MiB: split it into several statements"));
         }
+        self.check_resolution(&record.resolution)?;
         let is_view =
             |view: &Arc<Statement>| view.is_virtual_view() && (view.number, &view.text) == (record.view, &record.text);
         // Another broker may have dropped the view, replaced it or created its pipeline meanwhile.
@@ -513,6 +516,28 @@ impl Image {
         self.set_connector(&record.name, connector);
         self.statements.insert(record.name.clone(), Arc::new(statement));
         Ok(Outcome::Done)
+    }
+
+    /// Has no effect if the statement was dropped, replaced or resolved meanwhile.
+    fn resolve_statement(&mut self, record: &StatementResolved) -> Result<Outcome, RecordError> {
+        self.check_resolution(&record.resolution)?;
+        if let Some(statement) = self.statements.get_mut(&record.name)
+            && (statement.number, statement.created_ms) == (record.number, record.created_ms)
+            && statement.resolution.is_empty()
+        {
+            Arc::make_mut(statement).resolution = record.resolution.to_vec().into();
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn check_resolution(&self, resolution: &[u8]) -> Result<(), RecordError> {
+        if !resolution.is_empty() && self.level() < crate::RESOLUTIONS_LEVEL {
+            return Err(RecordError::Invalid("a stored definition needs feature level 6"));
+        }
+        if resolution.len() > RESOLUTION_BYTES_MAX {
+            return Err(RecordError::Invalid("its definition is larger than 1 MiB"));
+        }
+        Ok(())
     }
 
     fn drop_statement(&mut self, record: &StatementDropped) -> Outcome {

@@ -103,6 +103,10 @@ pub const OWNERSHIP_LEVEL: u32 = 6;
 /// their cause. Releases that support only lower levels would compile such statements differently.
 pub const SQL_REVISION_LEVEL: u32 = 6;
 
+/// The level from which SQL statements are stored with their definitions and dependencies. Releases
+/// that support only lower levels do not know the `StatementResolved` record.
+pub const RESOLUTIONS_LEVEL: u32 = 6;
+
 /// The level from which the metadata leader sends its commit index with its read index.
 pub const METADATA_READ_INDEX_LEVEL: u32 = 6;
 

@@ -39,7 +39,9 @@ pub use self::schema::{
     SchemaDefinition, SchemaReference, SchemaRegistered, SchemaVersionsDeleted, SubjectSettings, SubjectSettingsChanged,
 };
 pub use self::security::{AccessControl, AccessControlChanged, SessionRevoked};
-pub use self::statement::{PauseCause, PipelinePaused, PipelineTopics, ReasonCode, StatementDropped, StatementStored};
+pub use self::statement::{
+    PauseCause, PipelinePaused, PipelineTopics, ReasonCode, StatementDropped, StatementResolved, StatementStored,
+};
 pub use self::store::{ChunksScrubbed, HistoryRestored, StoreClaimed};
 pub use self::topic::{
     PartitionReassigned, PartitionRecovered, PartitionsAdded, PartitionsPinned, Placement, ReassignmentCompleted,
@@ -64,7 +66,7 @@ pub struct Record {
     /// What changes; `None` is a kind that this release does not know.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52, 64, 65, 66, 68, 69, 80, 81, 84, 85, 86, 88, 90, 91, 92"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52, 64, 65, 66, 68, 69, 80, 81, 84, 85, 86, 88, 90, 91, 92"
     )]
     pub kind: Option<Kind>,
     /// If set, the record is rejected unless the image matches it. Set from level 4 on.
@@ -205,6 +207,9 @@ pub enum Kind {
     /// A savepoint is dropped.
     #[prost(message, tag = "38")]
     SavepointDropped(SavepointDropped),
+    /// A statement that was stored as text gets its resolution.
+    #[prost(message, tag = "39")]
+    StatementResolved(StatementResolved),
     /// A user's credential is set.
     #[prost(message, tag = "42")]
     CredentialSet(CredentialSet),

@@ -18,6 +18,8 @@ pub struct Statement {
     pub settings: Overrides,
     /// The stored form of the pipeline's operator graph; empty if it has none.
     pub plan: Bytes,
+    /// The stored form of what it defines and depends on; empty if that is compiled from the text.
+    pub resolution: Bytes,
     /// The creation time by the proposer's clock, in milliseconds since the Unix epoch.
     pub created_ms: i64,
     /// Its id, which is never reused and also identifies a pipeline.
@@ -63,6 +65,9 @@ pub struct StatementText {
 /// The maximum size of a stored plan. Every broker keeps the plans of all generations in memory and
 /// in each metadata snapshot.
 pub const PLAN_BYTES_MAX: usize = 1 << 20;
+
+/// The maximum size of a stored resolution. Only the current generation has one.
+pub const RESOLUTION_BYTES_MAX: usize = 1 << 20;
 
 /// The setting that marks a view. Its topic has its name.
 pub const VIEW_SETTING: &str = "inlined.view";
@@ -119,6 +124,7 @@ impl Statement {
             settings: settings.collect(),
             // A copy does not pin the buffer that the record was read into.
             plan: Bytes::copy_from_slice(&record.plan),
+            resolution: Bytes::copy_from_slice(&record.resolution),
             created_ms: record.created_ms,
             number,
             compile_order: number,
@@ -182,6 +188,7 @@ impl Statement {
             created_ms: self.created_ms,
             pipeline: self.topics.clone().map(PipelineTopics::from),
             plan: self.plan.clone(),
+            resolution: self.resolution.clone(),
             view: 0,
             added_partitions: None,
             connector: None,

@@ -5,8 +5,7 @@ use prost::Message;
 
 use super::{ConfigEntry, Connector, PartitionsAdded};
 
-/// A statement that defines a stream, a table or a pipeline. It is compiled from its text wherever
-/// it is needed, except for an operator graph, which is stored.
+/// A statement that defines a stream, a table or a pipeline.
 #[derive(Clone, PartialEq, Message)]
 pub struct StatementStored {
     /// The name of the stream, table or pipeline.
@@ -64,6 +63,26 @@ pub struct StatementStored {
     /// change of the text drops the connector. From feature level 5.
     #[prost(message, optional, boxed, tag = "21")]
     pub connector: Option<Box<Connector>>,
+    /// See [`crate::Statement::resolution`]. From feature level 6.
+    #[prost(bytes = "bytes", tag = "22")]
+    pub resolution: Bytes,
+}
+
+/// A statement that was stored as text gets its resolution. From feature level 6.
+#[derive(Clone, PartialEq, Message)]
+pub struct StatementResolved {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its number, so that a later statement with the same name is not affected.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// Its creation time, which a replacement in place changes.
+    #[prost(int64, tag = "3")]
+    pub created_ms: i64,
+    /// See [`crate::Statement::resolution`].
+    #[prost(bytes = "bytes", tag = "4")]
+    pub resolution: Bytes,
 }
 
 /// The topics of a pipeline, by their ids: 16 bytes each.
