@@ -154,8 +154,8 @@ impl Function {
         }
     }
 
-    /// Whether brokers below feature level 5 lack the function.
-    pub fn needs_level_5(self) -> bool {
+    /// Whether the function is part of the extended syntax, which the SQL of release 0.3.0 lacks.
+    pub fn is_extension(self) -> bool {
         matches!(
             self,
             Function::Statistic { .. } | Function::Percentile(_) | Function::Mode { .. } | Function::SortedList { .. }

@@ -230,7 +230,7 @@ fn over_its_topic(server: &Server, entry: &CatalogEntry) -> Option<StatementStor
     // Keeps the rules version with which the topic's records were written.
     let rules = (RULES_SETTING.to_owned(), rules_version(&entry.statement.settings).to_string());
     let (definition, mut settings) = (entry.definition()?, Overrides::from_iter([rules]));
-    if Session::from_settings(entry.statement.settings.clone()).has_graph_engine() {
+    if Session::from_settings(entry.statement.settings.clone()).corrections().has_logical_types {
         settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
         settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.setting());
     }

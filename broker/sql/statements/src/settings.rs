@@ -97,7 +97,7 @@ fn check_level(
     }
     // Below that level, only queries and the streams that they infer have the graph engine.
     if server.image().level() < INTEGRITY_LEVEL
-        && !session.has_graph_engine()
+        && !session.corrections().has_logical_types
         && let Some(feature) = compile::level_4::newer_feature(statement, action, &catalog.definitions, &session)
     {
         return require_feature_level(server, INTEGRITY_LEVEL, &feature);
@@ -313,6 +313,7 @@ fn release(server: &Server, catalog: &Catalog, kind: &StatementKind, session: &O
         | StatementKind::ShowCreate { .. }
         | StatementKind::Connector(_)
         | StatementKind::Function(_) => current_release(server),
+        StatementKind::CreateAs(create) if create.is_materialized_view => current_release(server),
         // A replacement keeps the types that its readers know.
         StatementKind::Define(_) => continuing(predecessor(server, catalog, kind)),
         StatementKind::CreateAs(_) | StatementKind::InsertSelect { .. } => {

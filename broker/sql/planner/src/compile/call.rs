@@ -97,7 +97,7 @@ pub(super) fn compile_call(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Res
         }
         ast::Expr::Substring { expr, substring_from, substring_for, .. } => {
             let mut arguments = vec![compile(expr)?];
-            if substring_from.is_none() && substring_for.is_some() && rules.has_graph_engine {
+            if substring_from.is_none() && substring_for.is_some() && rules.corrections.reads_all_arguments {
                 arguments.push(TypedExpr::new(Expr::Literal(Value::Int(1)), Type::Integer));
             }
             for part in [substring_from, substring_for].into_iter().flatten() {
@@ -108,7 +108,7 @@ pub(super) fn compile_call(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Res
         ast::Expr::Trim { expr, trim_where, trim_what, trim_characters } => {
             let mut arguments = vec![compile(expr)?];
             if trim_characters.is_some() {
-                super::aggregate::require_level_5(rules, "this form of TRIM", at)?;
+                rules.corrections.require_extended_syntax("this form of TRIM", at)?;
             }
             let characters = trim_what.as_deref().or_else(|| trim_characters.as_ref().and_then(|all| all.first()));
             arguments.extend(characters.map(&mut compile).transpose()?);
@@ -332,7 +332,7 @@ pub(super) fn function(
     }
     let mut overloads = function::find(name, preferred_dialect(name, rules, &arguments));
     // Brokers of earlier releases compile the stored statements of their versions too.
-    overloads.retain(|_| rules.version >= 3 || !["DATE", "DAY"].contains(&name));
+    overloads.retain(|_| rules.corrections.has_corrected_overloads || !["DATE", "DAY"].contains(&name));
     if name == "LOG" && arguments.len() == 2 && rules.has_ksql_corrections() {
         overloads = vec![&function::ksql::LOG];
     }
@@ -344,7 +344,7 @@ pub(super) fn function(
     }
     let mut mismatch = None;
     for &function in &overloads {
-        let function = if rules.version >= 3 { function.corrected() } else { function };
+        let function = if rules.corrections.has_corrected_overloads { function.corrected() } else { function };
         let function = if rules.is_strict { function.strict() } else { function };
         match apply_overload(function, arguments.clone(), rules, at) {
             Ok(call) => {
@@ -431,7 +431,7 @@ fn preferred_dialect(name: &str, rules: DialectRules, arguments: &[TypedExpr]) -
         match (is_constant_at(0), is_constant_at(1)) {
             (true, false) => return Semantics::Ksql,
             (false, true) => return Semantics::Flink,
-            _ if rules.is_v1() => return Semantics::Flink,
+            _ if !rules.corrections.has_dialect_functions => return Semantics::Flink,
             _ => {}
         }
     }
@@ -492,7 +492,7 @@ fn apply_overload(
     }
     time::check_patterns(function, &values, rules, at).map_err(OverloadError::InvalidValue)?;
     let values = with_pattern_classes(function, values, rules);
-    let prepared = function.prepare(&values, &types, rules.is_v1());
+    let prepared = function.prepare(&values, &types, !rules.corrections.has_non_finite_doubles);
     let prepared = prepared.map_err(|error| OverloadError::InvalidValue(Error::evaluating(at, error)))?;
     let prepared = prepared.or_else(|| function.strict_context().filter(|_| rules.is_strict));
     let call = Expr::Call(function, values, prepared.map(Box::new));

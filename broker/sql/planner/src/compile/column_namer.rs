@@ -44,7 +44,7 @@ impl ColumnNamer {
             let name = function_name(expr).map_or_else(|| format!("col_{position}"), |name| name.to_lowercase());
             return session.generated_name(&self.next_unique_name(&name));
         }
-        field.unwrap_or_else(|| match !self.rules.is_v1() {
+        field.unwrap_or_else(|| match self.rules.corrections.has_dialect_names {
             true => format!("EXPR${position}"),
             false => session.generated_name(&format!("col_{position}")),
         })

@@ -134,10 +134,7 @@ impl ConnectorDefinition {
             (None, Some(name)) => Err(Error::at(name.at, "a table over a Kafka topic uses no connection")
                 .expected("'connector' = 'postgres-cdc', 'rabbitmq', 'jdbc' or 'http' in WITH")),
             (Some(kind), connection) => {
-                check_level(define.name.at, session)?;
-                if !session.has_graphs() {
-                    return Err(super::query::needs_version_3(define.name.at, "a connector"));
-                }
+                session.corrections().require_extended_syntax("a connector", define.name.at)?;
                 Ok(Some(ConnectorDefinition { kind, connection: connection.as_ref().map(|it| it.text.clone()) }))
             }
         }
@@ -207,19 +204,12 @@ impl ConnectorDefinition {
     }
 }
 
-fn check_level(at: Location, session: &Session) -> Result<(), Error> {
-    if session.has_graph_engine() {
-        return Ok(());
-    }
-    Err(Error::unsupported(at, "connectors need feature level 5").expected("a cluster whose upgrade is finalized"))
-}
-
 /// Refuses a connector in `CREATE ... AS`, and adds a notice if a query reads a sink.
 pub(super) fn check_query(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<(), Error> {
     let query = match kind {
         // Earlier releases ignored the option.
         StatementKind::CreateAs(create)
-            if session.has_graph_engine() && ConnectorKind::of(&create.settings)?.is_some() =>
+            if session.corrections().refuses_connector_results && ConnectorKind::of(&create.settings)?.is_some() =>
         {
             return Err(sql::connector_with_query(&create.name));
         }
@@ -242,9 +232,6 @@ pub(super) fn check_query(kind: &StatementKind, catalog: &Catalog, session: &Ses
 }
 
 pub(super) fn compile(statement: &ConnectorStatement, catalog: &Catalog, session: &Session) -> Result<Action, Error> {
-    if !statement.is_read_only() {
-        check_level(Location::new(0, 0), session)?;
-    }
     let mut statement = statement.clone();
     if let ConnectorStatement::AlterTable { name, .. }
     | ConnectorStatement::Pause(name)

@@ -2,7 +2,7 @@
 //! result.
 
 use super::ResultColumn;
-use super::aggregate::{GroupResolver, GroupingSets, is_set_list, require_level_5};
+use super::aggregate::{GroupResolver, GroupingSets, is_set_list};
 use super::dependent_keys::add_dependent_keys;
 use super::fields::ResultFields;
 use super::query::{Item, ItemValue};
@@ -112,7 +112,7 @@ pub(super) fn compile_aggregate(
     notices: &mut Vec<String>,
 ) -> Result<Grouping, Error> {
     if !is_plainly_grouped(query) {
-        require_level_5(scope.rules, "this aggregation without GROUP BY", query.at)?;
+        scope.rules.corrections.require_extended_syntax("this aggregation without GROUP BY", query.at)?;
     }
     let (window, grace_ms, retention_ms) = window(query, scope.rules)?;
     let windowed = window != Window::None;
@@ -238,7 +238,7 @@ fn keys(
     });
     let is_empty_set = |expr: &ast::Expr| matches!(expr, ast::Expr::Tuple(columns) if columns.is_empty());
     if let Some(expr) = group_by_exprs.iter().find(|expr| is_set_list(expr) || is_empty_set(expr)) {
-        require_level_5(scope.rules, "ROLLUP, CUBE or GROUPING SETS", location_of(expr))?;
+        scope.rules.corrections.require_extended_syntax("ROLLUP, CUBE or GROUPING SETS", location_of(expr))?;
     }
     let (columns, sets) = match group_by_exprs.iter().any(is_set_list) {
         true => GroupingSets::expand(group_by_exprs).map(|(columns, sets)| (columns, Some(sets)))?,
@@ -336,7 +336,7 @@ pub(super) fn has_too_many_windows(window: &Window) -> bool {
 /// The windows of a clause under some rules.
 pub(super) fn window_shape(clause: &WindowClause, rules: DialectRules) -> Result<Window, Error> {
     let shape = match &clause.named_shapes {
-        Some(shapes) if rules.version >= 3 => shapes.by_name.clone()?,
+        Some(shapes) if rules.corrections.reads_window_argument_names => shapes.by_name.clone()?,
         Some(shapes) => shapes.by_position.clone()?,
         None => clause.shape.clone(),
     };
@@ -348,10 +348,10 @@ pub(super) fn window_shape(clause: &WindowClause, rules: DialectRules) -> Result
     match shape {
         // A one-hour window stays one hour long when daylight saving time ends, so the repeated
         // local hour is two windows.
-        Window::Civil { unit: CivilUnit::Hour, count: 1, zone } if !rules.is_v1() => {
+        Window::Civil { unit: CivilUnit::Hour, count: 1, zone } if rules.corrections.has_exact_civil_windows => {
             Ok(Window::Civil { unit: CivilUnit::ElapsedHour, count: 1, zone })
         }
-        window if rules.version >= 3 && has_too_many_windows(&window) => {
+        window if rules.corrections.limits_windows_per_row && has_too_many_windows(&window) => {
             let error = Error::at(clause.at, format!("a row would be in more than {WINDOWS_PER_ROW_MAX} windows"));
             Err(error.expected("a smaller size, or a larger advance, slide or step"))
         }
@@ -365,11 +365,11 @@ fn window(query: &Query, rules: DialectRules) -> Result<(Window, i64, Option<i64
     let window = window_shape(clause, rules)?;
     let size_ms = window_size_ms(&window, rules);
     let is_final = query.emit.is_some_and(|(emit, _)| emit == Emit::Final);
-    let default_grace_ms = match (rules.has_default_grace, rules.is_v1()) {
+    let default_grace_ms = match (rules.has_default_grace, rules.corrections.has_window_retention) {
         (false, _) => 0,
-        (true, true) => DAY_MS,
-        (true, false) if is_final || (query.emit.is_none() && rules.emits_final_by_default) => 0,
-        (true, false) => (DAY_MS - size_ms).max(0),
+        (true, false) => DAY_MS,
+        (true, true) if is_final || (query.emit.is_none() && rules.emits_final_by_default) => 0,
+        (true, true) => (DAY_MS - size_ms).max(0),
     };
     let min_retention_ms = size_ms.saturating_add(clause.grace_ms.unwrap_or(0));
     if let Some(retention_ms) =
@@ -381,7 +381,7 @@ fn window(query: &Query, rules: DialectRules) -> Result<(Window, i64, Option<i64
         );
         return Err(error.expected(format!("at least {min_retention_ms} ms")));
     }
-    if rules.is_v1() {
+    if !rules.corrections.has_window_retention {
         return Ok((window, clause.grace_ms.unwrap_or(default_grace_ms), None));
     }
     let retention_ms = clause.retention_ms.map(|retention_ms| retention_ms.max(min_retention_ms));
@@ -395,7 +395,7 @@ fn window_size_ms(window: &Window, rules: DialectRules) -> i64 {
     match window {
         Window::Hopping { size_ms, .. } | Window::Cumulate { size_ms, .. } => *size_ms,
         Window::Session { gap_ms } => *gap_ms,
-        Window::Civil { .. } if rules.is_v1() => DAY_MS,
+        Window::Civil { .. } if !rules.corrections.has_exact_civil_windows => DAY_MS,
         Window::Civil { unit, count, .. } => {
             let unit = match unit {
                 CivilUnit::Hour | CivilUnit::ElapsedHour => DAY_MS / 24,

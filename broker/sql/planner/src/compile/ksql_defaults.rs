@@ -1,7 +1,7 @@
 //! ksqlDB's settings for the defaults of options. They exist from semantics version 3, because a
 //! broker of an earlier release would compile a stored statement without them.
 
-use super::query::needs_version_3;
+use super::edition::needs_newer_rules;
 use super::session::Session;
 use super::source::Options;
 use crate::sql::{Error, Setting};
@@ -21,7 +21,9 @@ impl Session {
     /// The value of one of these settings, for the statement at a location.
     pub(super) fn ksql_default(&self, setting: &str, at: Location) -> Result<Option<&str>, Error> {
         match self.get(setting) {
-            Some(_) if !self.has_graphs() => Err(needs_version_3(at, &format!("the setting '{setting}'"))),
+            Some(_) if !self.corrections().has_extended_options => {
+                Err(needs_newer_rules(at, &format!("the setting '{setting}'")))
+            }
             value => Ok(value),
         }
     }

@@ -16,6 +16,7 @@ mod constraint;
 mod conventions;
 mod corrections;
 mod dependent_keys;
+mod edition;
 mod fields;
 mod grouped;
 mod insert;
@@ -69,7 +70,11 @@ pub use catalog::{
 };
 pub use connector::{ConnectorDefinition, ConnectorKind, TABLE_OPTIONS};
 pub use constraint::Constraint;
-pub use corrections::{Corrections, LATEST_REVISION, REVISION_SETTING};
+pub use corrections::Corrections;
+pub use edition::{
+    CONVERTED_ENGINE, EDITION_SETTINGS, ENGINE_SETTING, GRAPH_ENGINE, LATEST_REVISION, LATEST_RULES_VERSION,
+    LINEAR_ENGINE, REVISION_SETTING, RULES_SETTING, rules_version,
+};
 pub use insert::{InsertError, NewRecords};
 pub use leat_plan::JOINED_SUFFIX;
 pub use legacy::{IncompatiblePlan, check_compatible, check_state_compatible, version_2};
@@ -86,9 +91,8 @@ pub use schemas::{
     schema_needs, source_readers,
 };
 pub use session::{
-    AllowedValues, CONVERTED_ENGINE, DIALECT_SETTING, DialectRules, ENGINE_SETTING, GRAPH_ENGINE, JOIN_ORDER_SETTING,
-    LATEST_RULES_VERSION, LINEAR_ENGINE, MATERIALIZED_SETTING, QUERY_SETTINGS, RULES_SETTING, SETTINGS, Session,
-    TYPE_PREFIX, ZONE_SETTING, is_secret_setting, types_of,
+    AllowedValues, DIALECT_SETTING, DialectRules, JOIN_ORDER_SETTING, MATERIALIZED_SETTING, QUERY_SETTINGS, SETTINGS,
+    Session, TYPE_PREFIX, ZONE_SETTING, is_secret_setting, types_of,
 };
 pub use statement::{compile, compile_until_end};
 pub use statement_time::with_current_time;

@@ -37,12 +37,12 @@ fn inherit<T: PartialEq>(clause: &mut Vec<T>, of_base: Vec<T>) -> bool {
     !own.is_empty() && own != *clause
 }
 
-/// The window with the parts that it inherits, and the `EXCLUDE` of its frame. Statements from below
-/// feature level 5 inherit from one window only.
+/// The window with the parts that it inherits, and the `EXCLUDE` of its frame. Unless `is_chained`,
+/// it inherits from one window only.
 pub(super) fn resolve_window(
     query: &Query,
     over: &WindowType,
-    has_graph_engine: bool,
+    is_chained: bool,
 ) -> Result<(WindowSpec, Option<Exclusion>), Error> {
     let mut spec = match over {
         WindowType::WindowSpec(spec) => spec.clone(),
@@ -55,7 +55,7 @@ pub(super) fn resolve_window(
         let base_exclusion = take_exclusion(&mut base);
         let conflicts =
             [inherit(&mut spec.partition_by, base.partition_by), inherit(&mut spec.order_by, base.order_by)];
-        if has_graph_engine && conflicts.contains(&true) {
+        if is_chained && conflicts.contains(&true) {
             let error = Error::at(
                 name.span.start,
                 format!("PARTITION BY and ORDER BY of the window '{}' cannot be replaced", name.value),
@@ -65,7 +65,7 @@ pub(super) fn resolve_window(
         if spec.window_frame.is_none() {
             (spec.window_frame, exclusion) = (base.window_frame, base_exclusion);
         }
-        spec.window_name = base.window_name.filter(|_| has_graph_engine);
+        spec.window_name = base.window_name.filter(|_| is_chained);
     }
     Err(Error::at(query.at, format!("a window refines itself, or more than {BASES_MAX} others")))
 }
@@ -76,8 +76,8 @@ pub(super) fn only_in_batch(at: sqlparser::tokenizer::Location, form: &str) -> E
 }
 
 /// Like [`resolve_window`], for a continuous query.
-pub(super) fn window_spec(query: &Query, over: &WindowType, has_graph_engine: bool) -> Result<WindowSpec, Error> {
-    match resolve_window(query, over, has_graph_engine)? {
+pub(super) fn window_spec(query: &Query, over: &WindowType, is_chained: bool) -> Result<WindowSpec, Error> {
+    match resolve_window(query, over, is_chained)? {
         (spec, None | Some(Exclusion::NoOthers)) => Ok(spec),
         _ => Err(only_in_batch(query.at, "EXCLUDE in a frame")),
     }

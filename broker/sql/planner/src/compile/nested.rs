@@ -154,7 +154,7 @@ fn map(arguments: &[Argument<'_>], at: Location, resolver: &mut dyn Resolver) ->
     };
     let pairs = pairs.ok_or_else(|| invalid("an entry of the MAP has no key"))?;
     let (mut keys, mut values) = (Vec::new(), Vec::new());
-    if resolver.rules().is_v1() {
+    if !resolver.rules().corrections.has_typed_map_keys {
         // A placeholder string key makes `unify` convert the keys to strings.
         keys.push(TypedExpr::new(Expr::Literal(Value::string("")), Type::String));
     }

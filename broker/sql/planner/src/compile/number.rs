@@ -19,7 +19,7 @@ pub(super) fn literal(value: &ast::ValueWithSpan, rules: DialectRules) -> Result
             (Ok(int), _) => (Value::Int(int), Type::BigInt),
             (_, Ok(double)) if double.is_finite() => match Decimal::parse(text) {
                 // `1.5` is a DECIMAL; `15e-1` is a DOUBLE.
-                Some(decimal) if !rules.is_v1() && !text.contains(['e', 'E']) => {
+                Some(decimal) if rules.corrections.has_decimals && !text.contains(['e', 'E']) => {
                     (decimal.into(), exact_literal_type(decimal, false))
                 }
                 _ => (Value::Double(double), Type::Double),
@@ -37,7 +37,7 @@ pub(super) fn literal(value: &ast::ValueWithSpan, rules: DialectRules) -> Result
         | ast::Value::UnicodeStringLiteral(text) => (Value::string(text), Type::String),
         ast::Value::EscapedStringLiteral(text)
         | ast::Value::DollarQuotedString(ast::DollarQuotedString { value: text, .. }) => {
-            super::aggregate::require_level_5(rules, "this form of a string", value.span.start)?;
+            rules.corrections.require_extended_syntax("this form of a string", value.span.start)?;
             (Value::string(text), Type::String)
         }
         ast::Value::HexStringLiteral(text) => {
@@ -75,9 +75,9 @@ pub(super) fn typed_string(literal: &ast::TypedString, rules: DialectRules) -> R
 
 pub(super) fn numeric_type(data_type: &Type, rules: DialectRules) -> Option<NumericType> {
     Some(match data_type {
-        Type::Integer if rules.is_v1() || rules.is_strict => NumericType::Integer,
+        Type::Integer if !rules.corrections.has_java_integers || rules.is_strict => NumericType::Integer,
         Type::Integer => NumericType::Int32,
-        Type::BigInt if !rules.is_v1() && !rules.is_strict => NumericType::Int64,
+        Type::BigInt if rules.corrections.has_java_integers && !rules.is_strict => NumericType::Int64,
         Type::BigInt | Type::Interval | Type::IntervalMicros | Type::Timestamp => NumericType::BigInt,
         Type::Decimal(precision, scale) if rules.is_strict => NumericType::CheckedDecimal(*precision, *scale),
         Type::Decimal(precision, scale) => NumericType::Decimal(*precision, *scale),
@@ -104,7 +104,7 @@ pub(super) fn negate(TypedExpr { expr, data_type }: TypedExpr, rules: DialectRul
         _ => match value.as_decimal().map(Decimal::negated) {
             // The minimum values of INT and BIGINT have no positive counterpart.
             Some(min) if min.scale() == 0 && min.unscaled() == i64::MIN.into() => (Value::Int(i64::MIN), Type::BigInt),
-            Some(min) if !rules.is_v1() && *value == Value::Int(1 << 31) => {
+            Some(min) if rules.corrections.has_java_integers && *value == Value::Int(1 << 31) => {
                 (Value::Int(min.unscaled() as i64), Type::Integer)
             }
             Some(decimal) if matches!(data_type, Type::Decimal(..)) => (decimal.into(), data_type),
@@ -155,14 +155,14 @@ pub(super) fn arithmetic(
     let data_type = match (&left.data_type, &right.data_type) {
         (Type::Timestamp, Type::Interval) if is_additive => Type::Timestamp,
         // A sum has the logical type of its left operand.
-        (Type::Interval, Type::Timestamp) if op == Operator::Add && rules.has_graph_engine => {
+        (Type::Interval, Type::Timestamp) if op == Operator::Add && rules.corrections.has_logical_types => {
             return arithmetic(op, right, left, rules, at);
         }
         (Type::Interval, Type::Timestamp) if op == Operator::Add => Type::Timestamp,
         (Type::BigInt, Type::Interval) if is_additive => Type::BigInt,
         (Type::Interval, Type::Interval) if is_additive => Type::Interval,
         (Type::Interval, Type::Integer | Type::BigInt) if op == Operator::Multiply => Type::Interval,
-        (Type::Null, Type::Null) if rules.has_graph_engine => Type::Null,
+        (Type::Null, Type::Null) if rules.corrections.has_null_arithmetic => Type::Null,
         (Type::Null, data_type) | (data_type, Type::Null) if numeric_type(data_type, rules).is_some() => {
             data_type.clone()
         }

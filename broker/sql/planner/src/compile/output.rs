@@ -15,7 +15,11 @@ pub(super) fn output_of(
 ) -> Output {
     key.iter().chain(value).for_each(super::postgresql::note_stored);
     let value_format = match source.value_format {
-        Format::Kafka if rules.is_v1() || value.len() != 1 || !fits_kafka_format(&value[0].data_type) => Format::Json,
+        Format::Kafka
+            if !rules.corrections.preserves_records || value.len() != 1 || !fits_kafka_format(&value[0].data_type) =>
+        {
+            Format::Json
+        }
         format => format,
     };
     Output {
@@ -31,7 +35,7 @@ pub(super) fn output_of(
         value_format,
         unwrapped: Unwrapped::default(),
         schemas: RecordSchemas::default(),
-        key_source: if rules.is_v1() { KeySource::Legacy } else { KeySource::Row },
+        key_source: if rules.corrections.preserves_records { KeySource::Row } else { KeySource::Legacy },
         keeps_headers: false,
         time: None,
         timestamps: source.timestamps,

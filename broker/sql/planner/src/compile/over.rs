@@ -173,7 +173,7 @@ impl OverResolver<'_> {
     /// Returns the start bound of an `OVER` frame. Fails if its keys differ from those of the other
     /// frames, or if it is not ordered by event time.
     fn bound(&mut self, over: &WindowType, at: Location) -> Result<FrameBound, Error> {
-        let spec = window_spec(self.query, over, self.session.has_graph_engine())?;
+        let spec = window_spec(self.query, over, self.session.corrections().chains_named_windows)?;
         let (order_exprs, frame) = (&spec.order_by, spec.window_frame.as_ref());
         let keys = partition_keys(&spec.partition_by, self.scope, self.session)?;
         if self.partition_keys.get_or_insert_with(|| keys.clone()) != &keys {
@@ -320,7 +320,10 @@ impl Resolver for OverResolver<'_> {
     ) -> Result<TypedExpr, Error> {
         let bound = self.bound(over, at)?;
         match name {
-            "LAG" if call.null_treatment == Some(ast::NullTreatment::IgnoreNulls) && self.session.has_graphs() => {
+            "LAG"
+                if call.null_treatment == Some(ast::NullTreatment::IgnoreNulls)
+                    && self.session.corrections().reads_call_clauses =>
+            {
                 Err(only_in_batch(at, "LAG with IGNORE NULLS"))
             }
             "LAG" => self.lag(call, at),

@@ -94,7 +94,7 @@ pub(super) fn pull(query: &Query, catalog: &Catalog, session: &Session) -> Resul
     for expr in columns.iter().map(|field| &field.expr).chain(&filter) {
         expr.for_each_column(&mut |index| reads_position |= index > table.columns.len());
     }
-    if reads_position && session.has_graphs() {
+    if reads_position && session.corrections().uses_binder {
         return Err(Error::at(query.at, "a pull query cannot use ROWPARTITION or ROWOFFSET"));
     }
     let mut pull = Pull {
@@ -228,10 +228,14 @@ impl Pull {
             idle_keeps_empty_windows: false,
             final_results_only: false,
             // A pipeline writes NaN and infinity as strings, which version 1 cannot read back.
-            casts: if table.materialized && self.rules.is_v1() { CastRules::Ksql } else { self.rules.decoding },
+            casts: if table.materialized && !self.rules.corrections.has_non_finite_doubles {
+                CastRules::Ksql
+            } else {
+                self.rules.decoding
+            },
             case_insensitive_fields: table.ignores_field_case(),
             lossless_json: true,
-            expanded_years: self.rules.version >= 3,
+            expanded_years: self.rules.corrections.reads_lossless_json,
             exact_numbers: self.rules.reads_exact_numbers,
             drops_null_keys: false,
             tombstones: TombstonePolicy::Delete,

@@ -28,8 +28,8 @@ pub(super) fn compile(
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
     let (at, rules) = (location_of(value), resolver.rules());
-    if !rules.has_graph_engine {
-        return Err(Error::at(at, "a comparison with ANY, SOME or ALL needs feature level 5"));
+    if !rules.corrections.has_compound_comparisons {
+        return Err(super::edition::needs_newer_release(at, "a comparison with ANY, SOME or ALL"));
     }
     if comparison(op).is_none() && !op.to_string().contains('~') {
         return Err(Error::unsupported(at, format!("'{op}' is not supported with ANY or ALL"))

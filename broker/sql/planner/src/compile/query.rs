@@ -2,6 +2,7 @@
 
 use super::catalog::{Bound, Catalog, Definition, Dialect};
 use super::column_namer::ColumnNamer;
+use super::edition::needs_newer_rules;
 use super::nested;
 use super::scope::{Scope, TypedExpr};
 use super::session::{DialectRules, Session};
@@ -53,20 +54,15 @@ pub(super) fn source_of<'a>(query: &Query, catalog: &'a Catalog) -> Result<&'a D
 /// The query as semantics versions 1 and 2 plan it. Fails if it is not flat.
 pub(super) fn flatten(query: &Query) -> Result<Query, Error> {
     match query.nested_form() {
-        Some((at, form)) => Err(needs_version_3(at, form)),
+        Some((at, form)) => Err(needs_newer_rules(at, form)),
         None => Ok(query.with_window_clause()),
     }
-}
-
-/// The error for a form that semantics versions 1 and 2 do not have.
-pub(super) fn needs_version_3(at: Location, form: &str) -> Error {
-    Error::unsupported(at, format!("{form} is not supported before rules version 3")).expected("SET 'rules' = '3'")
 }
 
 /// Rejects parts of a `SELECT` that are not supported for streams.
 pub(super) fn check_supported(query: &Query) -> Result<(), Error> {
     if query.select.distinct.is_some() {
-        return Err(needs_version_3(query.at, "SELECT DISTINCT"));
+        return Err(needs_newer_rules(query.at, "SELECT DISTINCT"));
     }
     check_clauses(query)
 }
@@ -167,7 +163,7 @@ pub(super) fn items_in_scopes<'a>(
                         format!("'{item}' matches no source in FROM"),
                     ));
                 }
-                if !target[0].matches_wildcard(item) && target[0].rules.has_graph_engine {
+                if !target[0].matches_wildcard(item) {
                     super::notices::add(format!("'{item}' names no table in FROM, and is read as *."));
                 }
                 for scope in target {
@@ -304,15 +300,15 @@ pub(super) fn source_from(definition: &Definition, start: StartPosition, session
         idle_timeout_ms: definition.idle_timeout_ms,
         max_future_ms: definition.max_future_ms,
         upstream_watermark: false,
-        watermark_from_writer: definition.watermark_from_writer && session.has_graphs(),
+        watermark_from_writer: definition.watermark_from_writer && session.corrections().forwards_watermarks,
         writer: None,
         unordered_history: definition.unordered_history,
         idle_keeps_empty_windows: false,
         final_results_only: false,
         casts: session.declared_rules(definition.dialect).decoding,
         case_insensitive_fields: definition.ignores_field_case(),
-        lossless_json: session.rules(definition.dialect).version >= 3,
-        expanded_years: session.has_graph_engine() && session.has_graphs(),
+        lossless_json: session.corrections().reads_lossless_json,
+        expanded_years: session.corrections().reads_expanded_years,
         exact_numbers: session.declared_rules(definition.dialect).reads_exact_numbers,
         drops_null_keys: is_ksql,
         tombstones: TombstonePolicy::Reject,
@@ -336,7 +332,7 @@ pub(super) fn partition_key(query: &Query, scope: &Scope, session: &Session) -> 
         }
         let name = match expr {
             ast::Expr::Identifier(ident) => Some(session.name(&crate::sql::to_identifier(ident))),
-            _ if scope.rules.is_v1() => None,
+            _ if !scope.rules.corrections.has_dialect_names => None,
             _ => implicit_name(expr, session),
         };
         let name = name.unwrap_or_else(|| session.generated_name(&format!("key_{}", key.len())));

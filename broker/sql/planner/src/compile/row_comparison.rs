@@ -80,7 +80,7 @@ pub(super) fn expand(expr: &Expr, rules: DialectRules) -> Result<Option<Box<Expr
     let is_row = |expr: &Expr| is_row(expr) || (rules.has_postgres_types && is_row_call(expr));
     let boxed = |expr: &Expr| Box::new(expr.clone());
     Ok(Some(Box::new(match expr {
-        _ if !rules.has_graph_engine => return Ok(None),
+        _ if !rules.corrections.has_compound_comparisons => return Ok(None),
         Expr::BinaryOp { left, op: op @ (BinaryOperator::Eq | NotEq | Lt | LtEq | Gt | GtEq), right }
             if is_row(left) || is_row(right) =>
         {

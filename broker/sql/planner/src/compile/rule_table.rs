@@ -278,7 +278,7 @@ const FLINK: RuleTable = RuleTable {
     has_flink_records: true,
 };
 
-/// The standard dialect of statements that were stored below feature level 5.
+/// The standard dialect of release 0.3.0.
 const RELEASED_STANDARD: RuleTable = RuleTable {
     quotient_is_double: true,
     sunday_is_zero: true,
@@ -365,16 +365,26 @@ const KSQL_V1: RuleTable = version_1(KSQL);
 const FLINK_V1: RuleTable = version_1(FLINK);
 const STANDARD_V1: RuleTable = version_1(RELEASED_STANDARD);
 
+/// Which rows of the dialects an edition has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TableVariant {
+    /// The dialects hardly differ.
+    Uniform,
+    /// The standard dialect is not strict.
+    Lenient,
+    Current,
+}
+
 impl RuleTable {
-    pub(super) fn row(dialect: Dialect, version: u32, has_graph_engine: bool) -> &'static RuleTable {
-        match (dialect, version) {
-            (Dialect::Ksql, 1) => &KSQL_V1,
-            (Dialect::Flink, 1) => &FLINK_V1,
-            (Dialect::Standard | Dialect::Postgres, 1) => &STANDARD_V1,
+    pub(super) fn row(dialect: Dialect, variant: TableVariant) -> &'static RuleTable {
+        match (dialect, variant) {
+            (Dialect::Ksql, TableVariant::Uniform) => &KSQL_V1,
+            (Dialect::Flink, TableVariant::Uniform) => &FLINK_V1,
+            (Dialect::Standard | Dialect::Postgres, TableVariant::Uniform) => &STANDARD_V1,
             (Dialect::Ksql, _) => &KSQL,
             (Dialect::Flink, _) => &FLINK,
-            (Dialect::Standard, _) if has_graph_engine => &STANDARD,
-            (Dialect::Standard, _) => &RELEASED_STANDARD,
+            (Dialect::Standard, TableVariant::Lenient) => &RELEASED_STANDARD,
+            (Dialect::Standard, TableVariant::Current) => &STANDARD,
             (Dialect::Postgres, _) => &POSTGRES,
         }
     }

@@ -2,9 +2,10 @@
 
 use super::aggregate::MAX_LIMIT_ARGUMENT;
 use super::catalog::Dialect;
-use super::corrections::{Corrections, LATEST_REVISION, REVISION_SETTING};
+use super::corrections::Corrections;
+use super::edition::{EDITION_SETTINGS, Edition, RULES_SETTING, needs_newer_rules};
 use super::ksql_defaults::{FORMATS, KEY_FORMAT_SETTING, TOPIC_PREFIX_SETTING, VALUE_FORMAT_SETTING, WRAP_SETTING};
-use super::rule_table::{BareDecimal, RuleTable};
+use super::rule_table::{BareDecimal, RuleTable, TableVariant};
 use crate::sql::{self, Error, StatementKind, TypeName};
 use leat_values::SqlState;
 use leat_values::decimal::{DIGITS_MAX, cap_precision};
@@ -20,12 +21,6 @@ pub struct Session {
     now_ms: Option<i64>,
 }
 
-/// The setting that holds the semantics version ("version of the rules" in the user documentation)
-/// used to compile a statement. It is stored with the statement, so that a pipeline's results do
-/// not change when a release changes the semantics. A statement without it comes from a release
-/// that had only version 1.
-pub const RULES_SETTING: &str = "rules";
-
 /// The setting that chooses the dialect of queries, views and pipelines, whatever their sources.
 pub const DIALECT_SETTING: &str = "dialect";
 
@@ -33,24 +28,9 @@ pub const DIALECT_SETTING: &str = "dialect";
 /// does not accept it.
 pub const MATERIALIZED_SETTING: &str = "materialized";
 
-/// The setting that the broker stores with a pipeline from feature level 5, as [`GRAPH_ENGINE`], and
-/// gives to every query. Without it, a statement gets the plan of earlier releases. `SET` does not
-/// accept it.
-pub const ENGINE_SETTING: &str = "engine";
-
-/// The value of [`ENGINE_SETTING`] that asks for a graph wherever there is one.
-pub const GRAPH_ENGINE: &str = "graph";
-
-/// The value that is stored instead if there was none, so that the pipeline stays linear in every release.
-pub const LINEAR_ENGINE: &str = "linear";
-
 /// The setting that the broker stores with a pipeline, and passes on with its state, so that its joins
 /// keep their order however the topics grow. `SET` does not accept it.
 pub const JOIN_ORDER_SETTING: &str = "join.order";
-
-/// The value with which `UPGRADE` converts a linear pipeline of an earlier release: the graph of the
-/// plan that it had, which its state belongs to.
-pub const CONVERTED_ENGINE: &str = "converted";
 
 /// The settings that affect only queries. They are not stored with other statements.
 pub const QUERY_SETTINGS: [&str; 5] =
@@ -59,22 +39,16 @@ pub const QUERY_SETTINGS: [&str; 5] =
 /// The time zone of the postgresql dialect. It is stored with a statement.
 pub const ZONE_SETTING: &str = "postgresql.timezone";
 
-/// The latest semantics version.
-pub const LATEST_RULES_VERSION: u32 = 3;
-
-/// The semantics used to compile a statement: a dialect and a semantics version.
+/// The semantics used to compile a statement: a dialect in one edition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DialectRules {
     /// The dialect.
     pub dialect: Dialect,
-    /// The semantics version: from 1 to [`LATEST_RULES_VERSION`].
-    pub version: u32,
-    /// Corrections and forms from feature level 5 apply: see [`ENGINE_SETTING`].
-    pub has_graph_engine: bool,
-    /// The later corrections that apply.
-    pub corrections: Corrections,
-    /// Unquoted struct field names are converted to upper case. In version 1 this applied only to
-    /// columns.
+    /// Selects the dialect's row.
+    pub(super) table: TableVariant,
+    /// The behaviours that do not depend on the dialect.
+    pub corrections: &'static Corrections,
+    /// Unquoted struct field names are converted to upper case.
     pub uppercase_fields: bool,
     /// Default limit on the number of values that ksqlDB's COLLECT_LIST collects.
     pub collect_list_limit: usize,
@@ -96,7 +70,7 @@ impl std::ops::Deref for DialectRules {
     type Target = RuleTable;
 
     fn deref(&self) -> &RuleTable {
-        RuleTable::row(self.dialect, self.version, self.has_graph_engine)
+        RuleTable::row(self.dialect, self.table)
     }
 }
 
@@ -106,25 +80,14 @@ impl DialectRules {
         Session::latest().rules(dialect)
     }
 
-    /// Whether these are the version 1 rules: the semantics of the first release, regardless of
-    /// dialect.
-    pub fn is_v1(self) -> bool {
-        self.version == 1
-    }
-
-    /// Whether a precision over 3 keeps microseconds.
-    pub(super) fn has_micros(self) -> bool {
-        self.has_graph_engine && self.version >= 3
-    }
-
     /// Whether the functions of [`leat_values::expr::function::ksql`] apply.
     pub(super) fn has_ksql_corrections(self) -> bool {
-        self.dialect == Dialect::Ksql && self.has_graph_engine && self.version >= 3
+        self.dialect == Dialect::Ksql && self.corrections.corrects_lenient_functions
     }
 
     /// Whether [`leat_values::expr::function::integer_rounding`] applies. Strict dialects have their own overloads.
     pub(super) fn has_integer_rounding(self) -> bool {
-        !self.is_strict && self.has_graph_engine && self.version >= 3
+        !self.is_strict && self.corrections.corrects_lenient_functions
     }
 
     /// The type of `window_start` and `window_end`.
@@ -140,7 +103,7 @@ impl DialectRules {
     /// Resolves a type as written to the type that these rules give it.
     pub(super) fn resolve_type(self, name: &TypeName) -> Type {
         let resolved = self.resolve_nested_type(&name.data_type, name);
-        if self.has_graph_engine && matches!((&name.data_type, &resolved), (Type::Decimal(0, _), Type::Decimal(_, 0))) {
+        if matches!((&name.data_type, &resolved), (Type::Decimal(0, _), Type::Decimal(_, 0))) {
             super::conventions::warn("DECIMAL or NUMERIC without a scale has no fraction", "write DECIMAL(p, s)");
         }
         resolved
@@ -149,11 +112,11 @@ impl DialectRules {
     fn resolve_nested_type(self, data_type: &Type, written: &TypeName) -> Type {
         let resolve = |data_type: &Type| Box::new(self.resolve_nested_type(data_type, written));
         match data_type {
-            _ if data_type.is_micros() && !self.has_micros() => data_type.in_millis(),
+            _ if data_type.is_micros() && !self.corrections.has_micros => data_type.in_millis(),
             Type::Timestamp | Type::Time if self.has_postgres_times && !written.has_millis_precision => {
                 data_type.in_micros()
             }
-            Type::Decimal(..) if self.is_v1() => Type::Double,
+            Type::Decimal(..) if !self.corrections.has_decimals => Type::Double,
             Type::Decimal(0, _) => match self.bare_decimal {
                 BareDecimal::Double => Type::Double,
                 BareDecimal::Padded => Type::padded_decimal(0, leat_values::decimal::WIDE_SCALE),
@@ -237,15 +200,9 @@ impl Session {
     /// Restores the settings that were stored with a statement; unknown ones are ignored.
     pub fn from_settings(settings: impl IntoIterator<Item = (String, String)>) -> Session {
         let is_known = |name: &str| {
-            [
-                MATERIALIZED_SETTING,
-                JOIN_ORDER_SETTING,
-                ENGINE_SETTING,
-                REVISION_SETTING,
-                super::TYPE_ORIGIN_SETTING,
-                super::RELEASED_TYPES_SETTING,
-            ]
-            .contains(&name)
+            [MATERIALIZED_SETTING, JOIN_ORDER_SETTING, super::TYPE_ORIGIN_SETTING, super::RELEASED_TYPES_SETTING]
+                .contains(&name)
+                || EDITION_SETTINGS.contains(&name)
                 || name.starts_with(super::SCHEMA_SETTING_PREFIX)
                 || name.starts_with(super::FUNCTION_PREFIX)
                 || name.starts_with(super::ALIAS_PREFIX)
@@ -260,11 +217,7 @@ impl Session {
 
     /// A session with default settings and the latest semantics version.
     pub fn latest() -> Session {
-        Session::from_settings([
-            (RULES_SETTING.to_owned(), LATEST_RULES_VERSION.to_string()),
-            (ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned()),
-            (REVISION_SETTING.to_owned(), LATEST_REVISION.to_string()),
-        ])
+        Session::from_settings(Edition::latest_settings())
     }
 
     /// Allows `NOW()`. Only for a query that ends, since the value is a constant.
@@ -283,7 +236,7 @@ impl Session {
 
     /// The dialect that `SET 'dialect'` has chosen.
     pub fn dialect(&self) -> Option<Dialect> {
-        self.get(DIALECT_SETTING).filter(|_| self.has_graph_engine()).and_then(Dialect::from_name)
+        self.get(DIALECT_SETTING).filter(|_| self.corrections().has_session_dialect).and_then(Dialect::from_name)
     }
 
     pub(super) fn without_dialect(&self) -> Session {
@@ -296,8 +249,8 @@ impl Session {
     pub(super) fn check_dialect(&self, kind: &StatementKind) -> Result<(), Error> {
         let has_query =
             matches!(kind, StatementKind::Select(_) | StatementKind::CreateAs(_) | StatementKind::InsertSelect { .. });
-        if has_query && self.dialect().is_some() && !self.has_graphs() {
-            return Err(super::query::needs_version_3(Location::new(0, 0), "SET 'dialect'"));
+        if has_query && self.dialect().is_some() && !self.corrections().uses_binder {
+            return Err(needs_newer_rules(Location::new(0, 0), "SET 'dialect'"));
         }
         Ok(())
     }
@@ -309,14 +262,14 @@ impl Session {
 
     /// The rules by which the records of a source with this dialect are read and written.
     pub fn declared_rules(&self, dialect: Dialect) -> DialectRules {
-        let version = self.version();
-        let uppercase_fields = version > 1 && self.get("identifier.case") == Some("upper");
+        let edition = Edition::of(&self.settings);
+        let corrections = edition.corrections();
+        let uppercase_fields = corrections.has_dialect_names && self.get("identifier.case") == Some("upper");
         let limit = |name| self.get(name).and_then(|count| count.parse().ok()).unwrap_or(MAX_LIMIT_ARGUMENT as usize);
         DialectRules {
             dialect,
-            version,
-            has_graph_engine: self.has_graph_engine(),
-            corrections: self.corrections(),
+            table: edition.table(),
+            corrections,
             uppercase_fields,
             collect_list_limit: limit(COLLECT_LIST_LIMIT_SETTING),
             collect_set_limit: limit(COLLECT_SET_LIMIT_SETTING),
@@ -332,29 +285,9 @@ impl Session {
         }
     }
 
-    fn version(&self) -> u32 {
-        self.get(RULES_SETTING).and_then(|version| version.parse().ok()).unwrap_or(1)
-    }
-
-    /// The corrections that apply. The rules and plans of earlier releases have none.
-    pub fn corrections(&self) -> Corrections {
-        let revision = self.get(REVISION_SETTING).filter(|_| self.has_graphs() && self.has_graph_engine());
-        Corrections::of(revision.and_then(|it| it.parse().ok()).unwrap_or(0))
-    }
-
-    /// Whether queries are planned as graphs: from semantics version 3.
-    pub(super) fn has_graphs(&self) -> bool {
-        self.version() >= 3
-    }
-
-    /// Whether a linear plan is replaced by its graph.
-    pub(super) fn lowers_linear_plans(&self) -> bool {
-        self.get(ENGINE_SETTING).is_some_and(|engine| engine != LINEAR_ENGINE)
-    }
-
-    /// See [`ENGINE_SETTING`].
-    pub fn has_graph_engine(&self) -> bool {
-        self.get(ENGINE_SETTING).is_some_and(|engine| engine != CONVERTED_ENGINE)
+    /// The behaviours that do not depend on the dialect.
+    pub fn corrections(&self) -> &'static Corrections {
+        Corrections::of(&self.settings)
     }
 
     /// Whether every `SELECT` without `EMIT` is a batch query, also in the Flink dialect.

@@ -1,6 +1,7 @@
 //! Compiles each kind of statement.
 
 use super::catalog::{Catalog, Definition, Dialect, SourceKind};
+use super::edition::needs_newer_rules;
 use super::insert::resolve_source;
 use super::query;
 use super::schemas::{self, FormatOptions};
@@ -55,7 +56,8 @@ fn run_compiler(
     let aliased = catalog.with_aliases(session.aliases());
     let catalog = aliased.as_ref().unwrap_or(catalog);
     let _system = super::system::enter(catalog);
-    let precise = session.has_graph_engine().then(|| catalog.with_declared_precision(&statement.kind)).flatten();
+    let precise =
+        session.corrections().has_logical_types.then(|| catalog.with_declared_precision(&statement.kind)).flatten();
     let compile = || -> Result<Compiled, Error> {
         let _functions = super::user_function::enter(session)?;
         check_table_case(&statement.without_explain().kind, catalog, session)?;
@@ -89,10 +91,10 @@ fn run_compiler(
 
 fn action(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
     let mut compiled = compile_kind(kind, catalog, session)?;
-    if session.lowers_linear_plans() {
+    if session.corrections().lowers_linear_plans {
         legacy::prefer_graph(&mut compiled.action, catalog, &mut compiled.notices);
     }
-    if session.has_graph_engine() {
+    if session.corrections().has_logical_types {
         logical::output::finish(&mut compiled.action, catalog)?;
     }
     Ok(compiled)
@@ -115,10 +117,12 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
             notices = define_notices;
             Action::Define { definition, already_exists, replaces }
         }
-        StatementKind::CreateAs(create) if session.has_graphs() => return bind::create(create, catalog, session),
+        StatementKind::CreateAs(create) if session.corrections().uses_binder => {
+            return bind::create(create, catalog, session);
+        }
         StatementKind::CreateAs(create) => return legacy::create(create, catalog, session),
         StatementKind::InsertSelect { into, columns, query } => {
-            let insert = if session.has_graphs() { bind::insert } else { legacy::insert };
+            let insert = if session.corrections().uses_binder { bind::insert } else { legacy::insert };
             return insert(into, &target_columns(into, columns, catalog, session), query, catalog, session);
         }
         StatementKind::InsertValues { into, columns, rows } => {
@@ -263,8 +267,8 @@ fn check_dropped_name(name: &Identifier, catalog: &Catalog) -> Result<(), Error>
 
 /// `EXPLAIN ANALYZE`. A pull query runs as a graph too, since it has no operators otherwise.
 fn analyze(query: &Query, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    if !session.has_graphs() {
-        return Err(query::needs_version_3(query.at, "EXPLAIN ANALYZE"));
+    if !session.corrections().uses_binder {
+        return Err(needs_newer_rules(query.at, "EXPLAIN ANALYZE"));
     }
     if let Some((_, at)) = query.emit {
         let error = Error::at(at, "EXPLAIN ANALYZE runs a batch query, and a query with EMIT does not end");
@@ -345,7 +349,7 @@ pub(super) fn configure_output(
     if let Some(kind) = binary_window.filter(|_| output.key_format.schema_format().is_some()) {
         output.key_window.get_or_insert(KeyWindow { kind, key_columns: key.len() - 2, has_final_results: true });
     }
-    if !rules.is_v1() {
+    if rules.corrections.has_output_options {
         output.key_format = options.with_delimiter("key_delimiter", output.key_format)?;
         output.value_format = options.with_delimiter("value_delimiter", output.value_format)?;
         output.time = super::source::result_timestamp(&options, key, value)?;
@@ -391,7 +395,7 @@ fn set_formats(
 ) -> Result<Option<String>, Error> {
     let has_schema = |format: &Format| format.schema_format().is_some();
     let mut key = Some(source.key_format).filter(|it| has_binary_window && has_schema(it)).unwrap_or(output.key_format);
-    if !is_flink && session.has_graphs() {
+    if !is_flink && session.corrections().has_schema_formats {
         // For the other formats, earlier releases have applied `format` to the value alone.
         let both = options.format(&["format"], key, false)?;
         key = if has_schema(&both) || has_schema(&key) || source.has_schemas() { both } else { key };
@@ -438,14 +442,14 @@ pub(super) fn select(
     session: &Session,
     reads_existing_rows: bool,
 ) -> Result<Compiled, Error> {
-    if query.from.is_none() && !session.has_graphs() {
+    if query.from.is_none() && !session.corrections().uses_binder {
         query::check_supported(&query::flatten(query)?)?;
         return bind::client_query(&query.only_items()?, catalog, session, true);
     }
-    if session.is_batch_mode() && !session.has_graphs() {
-        return Err(query::needs_version_3(query.at, "'execution.runtime-mode'='batch'"));
+    if session.is_batch_mode() && !session.corrections().uses_binder {
+        return Err(needs_newer_rules(query.at, "'execution.runtime-mode'='batch'"));
     }
-    if session.has_graphs() && !bind::is_pull_query(query, catalog, session) {
+    if session.corrections().uses_binder && !bind::is_pull_query(query, catalog, session) {
         // Without `EMIT`, a window in the ksqlDB dialect is bounded, which only a graph can be.
         let is_continuous =
             |source: &Definition| session.rules(source.dialect).is_continuous_by_default && !session.is_batch_mode();
@@ -470,7 +474,7 @@ pub(super) fn select(
         let supports_pull_query = source.materialized || source.kind == SourceKind::Table;
         if supports_pull_query && query.window.is_none() && query.join().is_none() {
             return match super::pull::pull(query, catalog, session) {
-                Err(error) if session.has_graphs() => {
+                Err(error) if session.corrections().uses_binder => {
                     bind::client_query(query, catalog, session, true).map_err(|_| error)
                 }
                 pull => Ok(Compiled { action: pull?, notices: Vec::new() }),

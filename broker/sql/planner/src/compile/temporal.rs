@@ -27,7 +27,7 @@ pub(super) fn add_interval(
     };
     let (function_name, unit, count) =
         match (&operand.data_type.in_millis(), interval_months(interval), interval_ms(interval)) {
-            _ if rules.is_v1() || rules.has_postgres_times => return Ok(None),
+            _ if !rules.corrections.has_calendar_arithmetic || rules.has_postgres_times => return Ok(None),
             (Type::Timestamp, Some(months), _) => ("TIMESTAMPADD", "MONTH", months),
             (Type::Date, Some(months), _) => ("DATEADD", "MONTH", months),
             (Type::Date, _, Some(ms)) if ms % DAY_MS == 0 => ("DATEADD", "DAY", ms / DAY_MS),

@@ -2,7 +2,7 @@
 //! are its last two key columns, as in a windowed table that a pipeline writes.
 
 use super::catalog::{Definition, DefinitionColumn};
-use super::query::needs_version_3;
+use super::edition::needs_newer_rules;
 use super::session::Session;
 use super::source::{Options, parse_duration};
 use crate::sql::{Error, Setting};
@@ -19,8 +19,8 @@ pub(super) fn add_window(options: &Options<'_>, definition: &mut Definition, ses
         let error = |size: &Setting| Error::at(size.at, "window_size needs a window_type");
         return size.map_or(Ok(()), |size| Err(error(size).expected("window_type='TUMBLING' or 'HOPPING'")));
     };
-    if !session.has_graphs() {
-        return Err(needs_version_3(setting.at, "window_type"));
+    if !session.corrections().has_extended_options {
+        return Err(needs_newer_rules(setting.at, "window_type"));
     }
     let kind = window_kind(setting, size)?;
     let key_columns = definition.key_fields().len();

@@ -175,7 +175,7 @@ fn column_type(cursor: &mut Cursor<'_>) -> Result<types::TypeName, Error> {
     match super::create_table::column_type(&mut ahead) {
         Ok(name) if own.is_err() || ahead.rest().len() < cursor.rest().len() => {
             *cursor = ahead;
-            Ok(types::TypeName { needs_level_5: true, ..name })
+            Ok(types::TypeName { is_extension: true, ..name })
         }
         _ => own,
     }

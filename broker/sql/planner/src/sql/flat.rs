@@ -104,7 +104,7 @@ impl Query {
 
     /// The first part of the query that makes it other than flat.
     pub fn nested_form(&self) -> Option<(Location, &'static str)> {
-        if let Some(form) = self.level_5_form {
+        if let Some(form) = self.extended_form {
             return Some((self.at, form));
         }
         if let Some(table) = self.with.first() {

@@ -26,7 +26,7 @@ pub(super) struct FromConverter<'a> {
     pub(super) patterns: Vec<(TableFactor, MatchClause)>,
     pub(super) modifiers: Vec<(Location, JoinModifier)>,
     pub(super) unsupported_clause: Option<&'static str>,
-    pub(super) level_5_form: Option<&'static str>,
+    pub(super) extended_form: Option<&'static str>,
     /// The location of the `SELECT`.
     pub(super) at: Location,
 }
@@ -90,7 +90,7 @@ impl FromConverter<'_> {
                 join.using = names.iter().map(|name| simple_name(name, at)).collect::<Result<_, _>>()?;
             }
             JoinConstraint::Natural => {
-                self.level_5_form = Some("NATURAL JOIN");
+                self.extended_form = Some("NATURAL JOIN");
                 join.using = vec![Identifier { text: "*".to_owned(), quoted: false, schema: None, at }];
             }
             JoinConstraint::None => {
@@ -144,7 +144,7 @@ impl FromConverter<'_> {
                 self.note_unsupported(sample.is_some(), "TABLESAMPLE");
                 match placeholder_index(&subquery).and_then(|index| self.subqueries.get(index)) {
                     Some(query) if lateral => {
-                        self.level_5_form = Some("LATERAL");
+                        self.extended_form = Some("LATERAL");
                         return Ok(self.aliased(TableKind::Lateral(query.clone()), alias, query.at));
                     }
                     Some(query) => return Ok(self.aliased(TableKind::Subquery(query.clone()), alias, query.at)),
@@ -160,7 +160,7 @@ impl FromConverter<'_> {
                 return self.table_with_joins(*table_with_joins).map(nested);
             }
             TableFactor::NestedJoin { table_with_joins, alias } => {
-                self.level_5_form = Some("an alias for a join");
+                self.extended_form = Some("an alias for a join");
                 let join = nested(self.table_with_joins(*table_with_joins)?);
                 return Ok(self.aliased(join.kind, alias, join.at));
             }
@@ -184,7 +184,7 @@ impl FromConverter<'_> {
         alias: Option<ast::TableAlias>,
     ) -> Result<TableReference, Error> {
         let (is_series, text) = (name.matches("generate_series"), name.text.to_lowercase());
-        self.level_5_form = Some(if is_series { "GENERATE_SERIES in FROM" } else { "this table function" });
+        self.extended_form = Some(if is_series { "GENERATE_SERIES in FROM" } else { "this table function" });
         if !args.iter().all(|it| matches!(it, ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(_)))) {
             let error = Error::at(name.at, format!("invalid arguments for {}", text.to_uppercase()));
             return Err(error.expected("values without names"));

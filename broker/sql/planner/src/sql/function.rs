@@ -281,7 +281,7 @@ fn body(mut written: Vec<TokenWithSpan>, end: Location) -> Result<Expr, Error> {
     let mut select = Cursor::new(&written, end);
     let query = nested::parse(&mut select)?;
     select.finish()?;
-    let mut plain = Query { level_5_form: query.level_5_form, ..nested::select_all(at)? };
+    let mut plain = Query { extended_form: query.extended_form, ..nested::select_all(at)? };
     plain.select.projection.clone_from(&query.select.projection);
     match &query.select.projection[..] {
         [SelectItem::UnnamedExpr(body)] if query == plain => Ok(body.clone()),

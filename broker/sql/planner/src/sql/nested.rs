@@ -35,7 +35,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Query, Error> {
     let mut query = match super::synonyms::rewrite(cursor.clone()) {
         Some((tokens, form)) => {
             cursor.take_until(|_| false);
-            Query { level_5_form: Some(form), ..parser.query(&mut Cursor::new(&tokens, cursor.end()))? }
+            Query { extended_form: Some(form), ..parser.query(&mut Cursor::new(&tokens, cursor.end()))? }
         }
         None => parser.query(cursor)?,
     };
@@ -88,8 +88,8 @@ impl QueryParser {
     }
 
     fn query(&mut self, cursor: &mut Cursor<'_>) -> Result<Query, Error> {
-        let mut level_5_form = None;
-        let with = if cursor.consume(&["WITH"]) { self.common_tables(cursor, &mut level_5_form)? } else { Vec::new() };
+        let mut extended_form = None;
+        let with = if cursor.consume(&["WITH"]) { self.common_tables(cursor, &mut extended_form)? } else { Vec::new() };
         let mut first = self.operand(cursor)?;
         let mut rest: Vec<(SetOperator, Query)> = Vec::new();
         while !cursor.is_done() {
@@ -101,17 +101,17 @@ impl QueryParser {
             query.from = Some(set_operations(first, rest)?);
             first = query;
         }
-        Ok(Query { with, level_5_form: level_5_form.or(first.level_5_form), ..first })
+        Ok(Query { with, extended_form: extended_form.or(first.extended_form), ..first })
     }
 
     fn common_tables(
         &mut self,
         cursor: &mut Cursor<'_>,
-        level_5_form: &mut Option<&'static str>,
+        extended_form: &mut Option<&'static str>,
     ) -> Result<Vec<CommonTable>, Error> {
         let allows_recursion = !is_word(cursor.peek_at(1), "AS") && cursor.consume(&["RECURSIVE"]);
         if allows_recursion {
-            *level_5_form = Some("WITH RECURSIVE");
+            *extended_form = Some("WITH RECURSIVE");
         }
         let mut tables: Vec<CommonTable> = Vec::new();
         loop {
@@ -123,7 +123,7 @@ impl QueryParser {
             cursor.expect_word("AS")?;
             // Equal subqueries are computed once anyway.
             if cursor.consume(&["MATERIALIZED"]) || cursor.consume(&["NOT", "MATERIALIZED"]) {
-                *level_5_form = Some("MATERIALIZED in WITH");
+                *extended_form = Some("MATERIALIZED in WITH");
             }
             let table = CommonTable { name, columns, query: self.subquery(cursor)?, is_recursive: false };
             let is_read_by = |reader: &CommonTable| {

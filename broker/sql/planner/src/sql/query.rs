@@ -50,7 +50,7 @@ pub struct Query {
     /// syntax error.
     pub unsupported_clause: Option<&'static str>,
     /// Syntax of this query that brokers below feature level 5 cannot parse.
-    pub level_5_form: Option<&'static str>,
+    pub extended_form: Option<&'static str>,
     /// Its location in the script.
     pub at: Location,
 }

@@ -47,7 +47,7 @@ pub(super) fn parse(parser: &mut QueryParser, cursor: &mut Cursor<'_>) -> Result
     let parse_query = |tokens| parse_tokens(tokens, end, |parser| parser.parse_query());
     let standard = match (parse_query(clauses.standard_tokens), with_names) {
         (Err(error), Some(tokens)) => {
-            clauses.level_5_form = Some("this keyword as a name");
+            clauses.extended_form = Some("this keyword as a name");
             parse_query(tokens).map_err(|_| error)?
         }
         (parsed, _) => parsed?,
@@ -70,16 +70,16 @@ pub(super) fn parse(parser: &mut QueryParser, cursor: &mut Cursor<'_>) -> Result
     if let Some(ast::LimitClause::LimitOffset { offset: Some(offset), .. }) = &limit_clause
         && !matches!(offset.value, Expr::Value(_))
     {
-        clauses.level_5_form = Some("an expression in OFFSET");
+        clauses.extended_form = Some("an expression in OFFSET");
     }
     let needs_over = !select.named_window.is_empty() || select.qualify.is_some() || clauses.grace_ms.is_some();
     if needs_over && clauses.has_over_after_nulls && !clauses.has_over {
-        (clauses.has_over, clauses.level_5_form) = (true, Some("this use of IGNORE NULLS or RESPECT NULLS"));
+        (clauses.has_over, clauses.extended_form) = (true, Some("this use of IGNORE NULLS or RESPECT NULLS"));
     }
     let with_ties = fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
     let (offset, fetch) = (limit::offset(limit_clause), limit::fetch(fetch));
     if select.projection.iter().any(has_wildcard_options) {
-        clauses.level_5_form = Some("EXCLUDE, REPLACE or RENAME after *");
+        clauses.extended_form = Some("EXCLUDE, REPLACE or RENAME after *");
     }
     let unsupported = [
         (!locks.is_empty() || for_clause.is_some(), "FOR after a query"),
@@ -96,12 +96,12 @@ pub(super) fn parse(parser: &mut QueryParser, cursor: &mut Cursor<'_>) -> Result
         window_functions: clauses.window_functions,
         patterns: clauses.patterns,
         modifiers: clauses.modifiers,
-        level_5_form: clauses.level_5_form,
+        extended_form: clauses.extended_form,
         unsupported_clause: unsupported.iter().find(|(is_present, _)| *is_present).map(|(_, clause)| *clause),
         at,
     };
     let from = converter.convert(std::mem::take(&mut select.from))?;
-    let (unsupported_clause, level_5_form) = (converter.unsupported_clause, converter.level_5_form);
+    let (unsupported_clause, extended_form) = (converter.unsupported_clause, converter.extended_form);
     if clauses.window.is_none() {
         clauses.window = group_window::extract(&mut select)?;
     }
@@ -124,7 +124,7 @@ pub(super) fn parse(parser: &mut QueryParser, cursor: &mut Cursor<'_>) -> Result
         min_offsets: clauses.min_offsets,
         hints: parser.take_hints(|after| (at..end).contains(&after)),
         unsupported_clause,
-        level_5_form,
+        extended_form,
         at,
     })
 }
@@ -165,7 +165,7 @@ struct Clauses {
     limit: Option<u64>,
     start: Option<StartPosition>,
     min_offsets: Vec<(i32, i64)>,
-    level_5_form: Option<&'static str>,
+    extended_form: Option<&'static str>,
 }
 
 impl Clauses {
@@ -179,7 +179,7 @@ impl Clauses {
                     && !is_word(cursor.peek_at(1), "ON")
                     && super::synonyms::follows_name(cursor.peek_at(1)));
             if is_name && (cursor.peek_keywords(&["LIMIT"]) || cursor.peek_keywords(&["EMIT"])) && depth == 0 {
-                self.level_5_form = Some("LIMIT or EMIT as a name");
+                self.extended_form = Some("LIMIT or EMIT as a name");
             } else if depth == 0 {
                 self.has_from |= cursor.peek_keywords(&["FROM"]) && !is_word(self.previous(), "DISTINCT");
                 self.is_past_from |= self.has_from && AFTER_FROM.iter().any(|words| cursor.peek_keywords(words));
@@ -194,7 +194,7 @@ impl Clauses {
                 self.parse_grace_period(cursor)?;
                 continue;
             } else if super::frame_exclusion::consume(cursor, &mut self.standard_tokens) {
-                self.level_5_form = Some("EXCLUDE in a frame");
+                self.extended_form = Some("EXCLUDE in a frame");
                 continue;
             }
             if self.consume_nested(parser, cursor)? {
@@ -202,7 +202,7 @@ impl Clauses {
             }
             let at = cursor.location();
             if let Some((form, tokens)) = super::predicates::consume(cursor, self.previous(), !self.is_past_from) {
-                self.level_5_form = Some(form);
+                self.extended_form = Some(form);
                 self.push_all(tokens, at);
                 continue;
             }
@@ -230,7 +230,7 @@ impl Clauses {
             && super::predicates::ends_operand(self.previous())
             && self.condition_depth.replace(depth) == Some(depth)
         {
-            self.level_5_form = Some("nested joins without parentheses");
+            self.extended_form = Some("nested joins without parentheses");
         }
     }
 
@@ -250,7 +250,7 @@ impl Clauses {
             )
         {
             word.keyword = Keyword::NoKeyword;
-            self.level_5_form = Some("a keyword as the name of a window");
+            self.extended_form = Some("a keyword as the name of a window");
         }
         self.standard_tokens.push(token);
     }
@@ -274,7 +274,7 @@ impl Clauses {
         let is_call = matches!(previous, Token::Word(_)) && !BEFORE_OPERAND.iter().any(|word| is_word(previous, word));
         if is_call && *cursor.peek_at(1) == Token::LParen && is_subquery_next(cursor) {
             // In `f((SELECT ...))`, the outer parentheses belong to the call.
-            self.level_5_form = Some("a subquery as the only argument");
+            self.extended_form = Some("a subquery as the only argument");
             return Ok(false);
         } else if is_subquery_next(cursor) {
             let index = Token::Number(self.add_subquery(parser, cursor)?.to_string(), false);
@@ -290,7 +290,7 @@ impl Clauses {
             );
         } else if is_table_next && cursor.peek_keywords(&["LATERAL", "UNNEST"]) {
             cursor.next();
-            self.level_5_form = Some("LATERAL");
+            self.extended_form = Some("LATERAL");
         } else if cursor.peek_keywords(&["MATCH_RECOGNIZE"]) && *cursor.peek_at(1) == Token::LParen {
             self.add_pattern(parser, cursor)?;
         } else if let Some(modifier) = JoinModifier::parse(cursor)? {
@@ -317,7 +317,7 @@ impl Clauses {
         let input = parse_tokens(input, at, |parser| parser.parse_table_factor())?;
         self.patterns.push((input, match_recognize::parse(parser, &mut self.subqueries, cursor)?));
         self.push_all([Token::make_word("match_table", None)], at);
-        self.level_5_form = Some("MATCH_RECOGNIZE");
+        self.extended_form = Some("MATCH_RECOGNIZE");
         Ok(())
     }
 
@@ -327,7 +327,7 @@ impl Clauses {
             cursor.clone().take_parenthesized()?.rest().iter().map(|it| it.token.clone()).collect();
         let query = parser.subquery(cursor)?;
         if let Some(index) = self.selected_subqueries.iter().position(|it| self.repeats_items && *it == tokens) {
-            self.level_5_form = Some("this subquery in GROUP BY or ORDER BY");
+            self.extended_form = Some("this subquery in GROUP BY or ORDER BY");
             return Ok(index);
         }
         if !self.has_from {
@@ -375,11 +375,11 @@ impl Clauses {
             };
             self.emit = Some((emit, at));
         } else if cursor.consume(&["LIMIT", "ALL"]) || cursor.consume(&["LIMIT", "NULL"]) {
-            self.level_5_form = Some("LIMIT ALL");
+            self.extended_form = Some("LIMIT ALL");
         } else if cursor.consume(&["LIMIT"]) {
             let count = cursor.clone().take_until(|token| matches!(token, Token::Word(_)));
             self.limit = if count.rest().len() > 1 {
-                self.level_5_form = Some("an expression in LIMIT");
+                self.extended_form = Some("an expression in LIMIT");
                 cursor.take_until(|token| matches!(token, Token::Word(_)));
                 let invalid = || Error::at(count.location(), "invalid LIMIT").expected("a number of rows");
                 Some(limit::row_count(&expression(count.rest(), count.end())?).ok_or_else(invalid)?)

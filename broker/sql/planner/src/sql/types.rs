@@ -26,7 +26,7 @@ pub struct TypeName {
     /// The digits after the second in `TIMESTAMP(p)`.
     pub precision: Option<u32>,
     /// It has `UNSIGNED`, `UUID`, `JSON` or a time zone, which earlier releases cannot parse.
-    pub needs_level_5: bool,
+    pub is_extension: bool,
     /// It is or contains a time with a precision of at most 3.
     pub has_millis_precision: bool,
     /// It is or contains a `TIMESTAMP` that says nothing of a zone.
@@ -45,7 +45,7 @@ impl TypeName {
         quoted_fields: Vec::new(),
         length: None,
         precision: None,
-        needs_level_5: false,
+        is_extension: false,
         has_millis_precision: false,
         has_bare_timestamp: false,
         is_serial: false,
@@ -140,7 +140,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TypeName, Error> {
 }
 
 /// Whether earlier releases have no name for a scalar type.
-fn needs_level_5(scalar: &LogicalType) -> bool {
+fn is_extension(scalar: &LogicalType) -> bool {
     matches!(scalar, LogicalType::Uuid | LogicalType::Json) || matches!(scalar.integer_range(), Some((0, _)))
 }
 
@@ -152,7 +152,7 @@ fn parse_nested(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut TypeName) 
     let name = cursor.expect_identifier("a type")?;
     let mut integer = |signed: LogicalType, unsigned: LogicalType| {
         let is_unsigned = cursor.consume(&["UNSIGNED"]);
-        spelling.needs_level_5 |= is_unsigned;
+        spelling.is_extension |= is_unsigned;
         if is_unsigned { unsigned } else { signed }
     };
     Ok(match name.text.to_ascii_uppercase().as_str() {
@@ -181,7 +181,7 @@ fn parse_nested(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut TypeName) 
             }
             spelling.has_bare_timestamp |=
                 name.text.eq_ignore_ascii_case("TIMESTAMP") && !cursor.peek_keywords(&["WITH"]);
-            spelling.needs_level_5 |=
+            spelling.is_extension |=
                 !cursor.consume(&["WITH", "LOCAL", "TIME", "ZONE"]) && cursor.consume(&["WITH", "TIME", "ZONE"]);
             instant
         }
@@ -196,13 +196,13 @@ fn parse_nested(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut TypeName) 
         "MAP" => parse_map(cursor, depth, spelling)?,
         "STRUCT" | "ROW" => fields(cursor, depth, spelling)?,
         other if let Some(data_type) = cursor.find_named_type(other) => {
-            spelling.needs_level_5 |= data_type.contains(&needs_level_5);
+            spelling.is_extension |= data_type.contains(&is_extension);
             data_type
         }
         // Earlier releases allow a named type to have one of these names.
         "INTERVAL" => parse_precision(cursor, Type::Interval, spelling)?,
         newer @ ("UUID" | "JSON" | "TIMESTAMPTZ") => {
-            spelling.needs_level_5 = true;
+            spelling.is_extension = true;
             match newer {
                 "UUID" => LogicalType::Uuid,
                 "JSON" => LogicalType::Json,

@@ -39,7 +39,7 @@ pub(super) fn parse(parser: &mut QueryParser, cursor: &mut Cursor<'_>) -> Result
         .map(|number| Identifier { text: format!("column{number}"), quoted: false, schema: None, at })
         .collect();
     let from = FromClause { first: TableReference { kind, alias: None, columns, at }, joins: Vec::new() };
-    Ok(Query { from: Some(from), level_5_form: Some("VALUES"), ..select_all(at)? })
+    Ok(Query { from: Some(from), extended_form: Some("VALUES"), ..select_all(at)? })
 }
 
 /// Whether an expression has neither a name nor a subquery.
@@ -60,7 +60,7 @@ fn row(parser: &mut QueryParser, cursor: &mut Cursor<'_>) -> Result<Query, Error
     let mut row = select::parse(parser, &mut Cursor::new(&tokens, values.end()))?;
     // Nested queries share their parts, so comparing them would take exponential time.
     let subqueries = std::mem::take(&mut row.subqueries);
-    let mut plain = Query { level_5_form: row.level_5_form, ..select_all(at)? };
+    let mut plain = Query { extended_form: row.extended_form, ..select_all(at)? };
     plain.select.projection = exprs(&row).cloned().map(SelectItem::UnnamedExpr).collect();
     if row != plain {
         return Err(Error::at(at, "this is not a row of VALUES").expected("expressions, separated by commas"));

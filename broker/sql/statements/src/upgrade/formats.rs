@@ -9,9 +9,9 @@ use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::server::Server;
 use leat_plan::{PhysicalPlan, Source};
 use leat_planner::compile::{
-    self, Action, ENGINE_SETTING, GRAPH_ENGINE, RESOLVES_SETTING, SCHEMA_ID_SETTINGS, Session,
+    self, Action, Corrections, ENGINE_SETTING, GRAPH_ENGINE, RESOLVES_SETTING, SCHEMA_ID_SETTINGS,
 };
-use leat_sql_catalog::{GRAPH_RULES_VERSION, recompile, rules_version};
+use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, Reports};
 
 use super::faults;
@@ -44,8 +44,8 @@ impl<'a> Correction<'a> {
     /// `None` if nothing would.
     pub(super) fn of(server: &Server, catalog: &'a Catalog, entry: &'a CatalogEntry) -> Option<Correction<'a>> {
         let mut settings = entry.statement.settings.clone();
-        let old = entry.plan.as_ref().filter(|_| rules_version(&settings) >= GRAPH_RULES_VERSION)?;
-        let is_current = Session::from_settings(settings.clone()).has_graph_engine();
+        let old = entry.plan.as_ref().filter(|_| Corrections::of(&settings).has_schema_formats)?;
+        let is_current = Corrections::of(&settings).resolves_schemas;
         settings.insert(RESOLVES_SETTING.to_owned(), "true".to_owned());
         let mut action = Action::Insert { plan: old.clone(), into: String::new() };
         reader_schemas::choose(server, catalog, &mut action, &mut settings);
@@ -62,7 +62,7 @@ impl<'a> Correction<'a> {
     }
 
     pub(super) fn gains_precision(&self, source: &Source) -> bool {
-        !Session::from_settings(self.settings.clone()).has_graph_engine()
+        !Corrections::of(&self.settings).has_micros
             && source.columns.iter().any(|column| self.catalog.definitions.gains_precision(&source.name, &column.name))
     }
 

@@ -3,7 +3,7 @@
 use super::call::{CallCompiler, new_call, pack_columns};
 use super::finalizer::Step;
 use super::result::{coerce_and_infer_type, empty_result};
-use super::{DEFAULT_COLLECT_LIMIT, DEFAULT_COLLECT_LIMIT_V1, MAX_LIMIT_ARGUMENT, require_level_5};
+use super::{DEFAULT_COLLECT_LIMIT, MAX_LIMIT_ARGUMENT, SHORT_COLLECT_LIMIT};
 use crate::compile::call::integer_literal;
 use crate::compile::coerce::{cast_to, cast_with};
 use crate::compile::notices;
@@ -22,7 +22,7 @@ impl CallCompiler<'_> {
     pub(super) fn basic(&mut self, function: Function, name: &str) -> Result<AggregateCall, Error> {
         let (rules, at) = (self.scope.rules, self.at);
         let adapted = adapt_to_dialect(function, name, rules, &[]);
-        if rules.has_graph_engine && (function, adapted) == (Function::StddevSamp, Function::VarSamp) {
+        if (function, adapted) == (Function::StddevSamp, Function::VarSamp) {
             crate::compile::conventions::warn("STDDEV_SAMP is the variance", "write STDDEV_SAMPLE or VAR_SAMP");
         }
         if let Some(statistic) = Statistic::of(adapted).filter(|_| self.needs_statistic(adapted)) {
@@ -116,12 +116,12 @@ impl CallCompiler<'_> {
         let [_, separator] = self.exact_arguments("value[, 'separator']")?;
         self.arguments.truncate(1);
         if !matches!(separator.expr, Expr::Literal(Value::String(_))) {
-            require_level_5(self.scope.rules, "a separator that is no string literal", self.at)?;
+            self.scope.rules.corrections.require_extended_syntax("a separator that is no string literal", self.at)?;
         }
         let is_quoted = matches!(self.syntax.arguments[1], ast::Expr::Value(it) if matches!(it.value, ast::Value::SingleQuotedString(_)));
         match self.constant(&separator, "separator")? {
             // Earlier releases ignore a separator in parentheses.
-            _ if !is_quoted && !self.scope.rules.has_graph_engine => Ok(",".to_owned()),
+            _ if !is_quoted && !self.scope.rules.corrections.reads_all_arguments => Ok(",".to_owned()),
             Value::String(text) => Ok(text.into()),
             Value::Null => Ok(String::new()),
             _ => Err(Error::of(SqlState::UNDEFINED_FUNCTION, self.at, format!("invalid argument for {}", self.name))
@@ -137,7 +137,7 @@ impl CallCompiler<'_> {
             Function::Min | Function::Max => function,
             Function::Earliest { count: Some(limit), include_nulls } => Function::Set { limit, include_nulls },
             Function::TopK { k } => Function::TopKDistinct { k },
-            _ => require_level_5(self.scope.rules, &form, self.at).map(|()| function)?,
+            _ => self.scope.rules.corrections.require_extended_syntax(&form, self.at).map(|()| function)?,
         })
     }
 
@@ -157,7 +157,7 @@ impl CallCompiler<'_> {
                 "{name} has more than {DEFAULT_COLLECT_LIMIT} values in one group: filter the rows, or group by more keys"
             );
             self.finalizer.0.push(Step::CheckSize(MAX_LIMIT_ARGUMENT, message));
-        } else if self.scope.rules.has_graph_engine {
+        } else {
             notices::add(format!("{name} keeps at most {limit} values of a group, and drops any others."));
         }
     }
@@ -226,11 +226,11 @@ fn adapt_to_dialect(function: Function, name: &str, rules: DialectRules, constan
         Function::Set { include_nulls, .. } if rules.has_collect_limits && name == "COLLECT_SET" => {
             Function::Set { limit: rules.collect_set_limit, include_nulls }
         }
-        _ if !rules.is_v1() || name == "LISTAGG" => function,
+        _ if rules.corrections.has_dialect_functions || name == "LISTAGG" => function,
         Function::Earliest { count: None, .. } if constants.is_empty() => Function::First,
         Function::Latest { count: None, .. } if constants.is_empty() => Function::Last,
-        Function::Earliest { count: Some(_), .. } => Function::CollectList { limit: DEFAULT_COLLECT_LIMIT_V1 },
-        Function::Set { .. } => Function::CollectSet { limit: DEFAULT_COLLECT_LIMIT_V1 },
+        Function::Earliest { count: Some(_), .. } => Function::CollectList { limit: SHORT_COLLECT_LIMIT },
+        Function::Set { .. } => Function::CollectSet { limit: SHORT_COLLECT_LIMIT },
         _ => function,
     }
 }

@@ -2,7 +2,6 @@
 
 use super::finalizer::{Finalizer, Step};
 use super::names::{Kind, kind_of};
-use super::require_level_5;
 use super::syntax::CallSyntax;
 use super::whole_row::{counted_table, row_marker};
 use crate::compile::coerce::{cast_to, coerce};
@@ -24,7 +23,7 @@ pub(in crate::compile) fn aggregate_call(
     name: &str,
     at: Location,
 ) -> Result<(AggregateCall, Finalizer), Error> {
-    let syntax = CallSyntax::of(call, scope.rules.version, at)?;
+    let syntax = CallSyntax::of(call, scope.rules, at)?;
     let filter = call.filter.as_ref().map(|filter| condition(filter, &mut RowResolver(scope))).transpose()?;
     let is_unordered = |over: &ast::WindowType| match over {
         ast::WindowType::WindowSpec(spec) => spec.order_by.is_empty() && spec.window_name.is_none(),
@@ -59,7 +58,7 @@ pub(in crate::compile) fn aggregate_call(
         compiler.arguments.push(row_marker(scope, &table)?);
     }
     for order in compiler.syntax.order {
-        require_level_5(scope.rules, "ORDER BY or WITHIN GROUP in an aggregate", at)?;
+        scope.rules.corrections.require_extended_syntax("ORDER BY or WITHIN GROUP in an aggregate", at)?;
         let key = compiler.compile(&order.expr)?;
         if compiler.syntax.is_within_group {
             aggregated = Some(key.expr);
@@ -67,9 +66,9 @@ pub(in crate::compile) fn aggregate_call(
     }
     let aggregate = compiler.call(name)?;
     compiler.finalizer.0.extend(aggregated.filter(|it| postgresql::aggregate_keeps_type(name, it)).map(Step::Retype));
-    if aggregate.function.needs_level_5() || !matches!(kind_of(name), Some(Kind::Basic(_))) {
+    if aggregate.function.is_extension() || !matches!(kind_of(name), Some(Kind::Basic(_))) {
         let distinct = if compiler.syntax.is_distinct { "(DISTINCT)" } else { "" };
-        require_level_5(scope.rules, &format!("{name}{distinct}"), at)?;
+        scope.rules.corrections.require_extended_syntax(&format!("{name}{distinct}"), at)?;
     }
     Ok((AggregateCall { filter, ..aggregate }, compiler.finalizer))
 }
@@ -135,7 +134,7 @@ impl CallCompiler<'_> {
     /// Compiles an argument or a sort key. `(a, b)` is one value, which is never null.
     pub(super) fn compile(&self, expr: &ast::Expr) -> Result<TypedExpr, Error> {
         let ast::Expr::Tuple(fields) = expr else { return compile_expr(expr, &mut RowResolver(self.scope)) };
-        require_level_5(self.scope.rules, "a row as the argument of an aggregate", self.at)?;
+        self.scope.rules.corrections.require_extended_syntax("a row as the argument of an aggregate", self.at)?;
         let fields = fields.iter().map(|field| self.compile(field).map(|value| self.with_one_zero(value)));
         Ok(row_of(fields.collect::<Result<_, _>>()?))
     }

@@ -41,16 +41,7 @@ pub(super) const MAX_LIMIT_ARGUMENT: i64 = 100_000;
 /// Default limit on the number of values that an aggregate such as `COLLECT_LIST` collects.
 const DEFAULT_COLLECT_LIMIT: usize = MAX_LIMIT_ARGUMENT as usize;
 /// Default limit in semantics version 1, and for HISTOGRAM.
-const DEFAULT_COLLECT_LIMIT_V1: usize = 1_000;
-
-/// Refuses a form that the brokers of earlier releases could not compile or run.
-pub(super) fn require_level_5(rules: DialectRules, form: &str, at: Location) -> Result<(), Error> {
-    match (rules.version >= 3, rules.has_graph_engine) {
-        (true, true) => Ok(()),
-        (true, false) => Err(Error::at(at, format!("{form} needs feature level 5 in a pipeline or view"))),
-        (false, _) => Err(Error::unsupported(at, format!("{form} is not supported before rules version 3"))),
-    }
-}
+const SHORT_COLLECT_LIMIT: usize = 1_000;
 
 /// Whether an expression is a valid aggregate call, but not over rows that are updated.
 pub(super) fn needs_final_rows(expr: &ast::Expr, scope: &Scope) -> bool {
@@ -114,7 +105,7 @@ impl GroupResolver<'_> {
 
     /// `GROUPING(a, b, ...)` has a bit for each argument, which is 1 if the row's set lacks that key.
     fn grouping(&self, call: &ast::Function, name: &str, at: Location) -> Result<TypedExpr, Error> {
-        require_level_5(self.scope.rules, name, at)?;
+        self.scope.rules.corrections.require_extended_syntax(name, at)?;
         let arguments = super::call::arguments(call, at)?;
         if !(1..32).contains(&arguments.len()) || call.filter.is_some() {
             return Err(Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("invalid arguments for {name}"))
@@ -207,7 +198,9 @@ impl Resolver for GroupResolver<'_> {
         // If a group key is an expression, an equal expression refers to it. An expression that is
         // not valid over a row cannot be a group key.
         let keys_are_columns = self.keys.iter().all(|key| matches!(key.expr, Expr::Column(_)));
-        if keys_are_columns && (!self.rules().has_graph_engine || self.scope.find_computed(expr).is_none()) {
+        if keys_are_columns
+            && (!self.rules().corrections.decorrelates_subqueries || self.scope.find_computed(expr).is_none())
+        {
             return Ok(None);
         }
         Ok(compile_expr(expr, &mut RowResolver(self.scope)).ok().and_then(|typed| self.find_key_column(&typed)))
@@ -230,7 +223,7 @@ impl Resolver for GroupResolver<'_> {
         }
         let typed = compile_expr(expr, &mut RowResolver(self.scope));
         if typed.is_err()
-            && self.rules().has_graph_engine
+            && self.rules().corrections.has_extended_aliases
             && let Some(aliased) = resolve_alias(expr, self.scope, self.items)
         {
             // An alias within it is not resolved, so there can be no cycle.

@@ -1,6 +1,6 @@
 //! The names of the aggregates.
 
-use super::{DEFAULT_COLLECT_LIMIT, DEFAULT_COLLECT_LIMIT_V1};
+use super::{DEFAULT_COLLECT_LIMIT, SHORT_COLLECT_LIMIT};
 use leat_plan::{Function, Statistic};
 
 /// How a name is compiled. All kinds but `Basic` need feature level 5.
@@ -67,7 +67,7 @@ pub const AGGREGATE_FUNCTIONS: [(&str, Kind); 81] = [
     ("LISTAGG", Kind::Basic(Function::Earliest { count: Some(DEFAULT_COLLECT_LIMIT), include_nulls: false })),
     ("TOPK", Kind::Basic(Function::TopK { k: 1 })),
     ("TOPKDISTINCT", Kind::Basic(Function::TopKDistinct { k: 1 })),
-    ("HISTOGRAM", Kind::Basic(Function::Histogram { limit: DEFAULT_COLLECT_LIMIT_V1 })),
+    ("HISTOGRAM", Kind::Basic(Function::Histogram { limit: SHORT_COLLECT_LIMIT })),
     ("APPROX_COUNT_DISTINCT", Kind::Basic(Function::ApproxCountDistinct)),
     ("COUNT_DISTINCT_APPROX", Kind::Basic(Function::ApproxCountDistinct)),
     ("APPROX_PERCENTILE", Kind::Basic(Function::ApproxQuantile { q: 0.5 })),

@@ -140,7 +140,10 @@ impl CallCompiler<'_> {
         let [value @ TypedExpr { data_type: Type::Array(_) | Type::Struct(_), .. }] = self.arguments.as_slice() else {
             return Ok(None);
         };
-        super::require_level_5(self.scope.rules, &format!("{} of a {}", self.name, value.data_type), self.at)?;
+        self.scope
+            .rules
+            .corrections
+            .require_extended_syntax(&format!("{} of a {}", self.name, value.data_type), self.at)?;
         let key = nulls_last_key(self.with_one_zero(value.clone()).expr, &value.data_type);
         let key = key.ok_or_else(|| self.undefined_for(value))?;
         let row = unless_null(vec![value.expr.clone()], row_of(vec![key, value.clone()]));

@@ -46,7 +46,7 @@ pub(super) fn make_retractable(
     );
     let is_list_aggregate = ["COLLECT_LIST", "ARRAY_AGG", "COLLECT", "LISTAGG", "JSON_ARRAYAGG"].contains(&name);
     // The ksqlDB dialect refuses only what ksqlDB has and refuses.
-    let is_extension = call.function.needs_level_5() || !matches!(kind_of(name), Some(Kind::Basic(_)));
+    let is_extension = call.function.is_extension() || !matches!(kind_of(name), Some(Kind::Basic(_)));
     if always_retractable
         || is_extension
         || is_list_aggregate
@@ -130,7 +130,9 @@ pub(super) fn coerce_and_infer_type(
             let min_scale = data_type.min_scale().unwrap_or(scale);
             match function {
                 Function::Sum => (argument, Type::padded_decimal(min_scale, scale)),
-                _ if rules.is_strict && rules.version >= 3 => (argument, Type::Decimal(DIGITS_MAX, min_scale.max(6))),
+                _ if rules.is_strict && rules.corrections.has_exact_statistics => {
+                    (argument, Type::Decimal(DIGITS_MAX, min_scale.max(6)))
+                }
                 // Only a `Statistic` rounds to fewer places than its argument has.
                 _ => (argument, Type::padded_decimal(min_scale.max(6), scale.max(6))),
             }

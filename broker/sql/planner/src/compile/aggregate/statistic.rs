@@ -37,7 +37,7 @@ impl CallCompiler<'_> {
         };
         self.syntax.is_distinct
             || data_type.is_some_and(Type::is_interval)
-            || (rules.is_strict && rules.version >= 3 && !is_right)
+            || (rules.is_strict && rules.corrections.has_exact_statistics && !is_right)
     }
 
     /// Whether a decimal stands for an integer, in a dialect in which integers average to a double.

@@ -1,5 +1,6 @@
 //! Takes an aggregate call apart: its arguments, `DISTINCT`, `ORDER BY` and the treatment of nulls.
 
+use crate::compile::DialectRules;
 use crate::sql::Error;
 use sqlparser::ast::{
     self, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, JsonNullClause,
@@ -20,9 +21,8 @@ pub(super) struct CallSyntax<'a> {
 }
 
 impl<'a> CallSyntax<'a> {
-    /// Rules versions 1 and 2 ignore `WITHIN GROUP`.
-    pub(super) fn of(call: &'a ast::Function, version: u32, at: Location) -> Result<CallSyntax<'a>, Error> {
-        let order: &[ast::OrderByExpr] = if version >= 3 { &call.within_group } else { &[] };
+    pub(super) fn of(call: &'a ast::Function, rules: DialectRules, at: Location) -> Result<CallSyntax<'a>, Error> {
+        let order: &[ast::OrderByExpr] = if rules.corrections.reads_call_clauses { &call.within_group } else { &[] };
         let (nulls, is_within_group) = (call.null_treatment, !order.is_empty());
         let mut syntax = CallSyntax { arguments: Vec::new(), is_distinct: false, order, is_within_group, nulls };
         let FunctionArguments::List(list) = &call.args else { return Ok(syntax) };

@@ -31,7 +31,7 @@ pub(in crate::compile) fn add_row_marker(query: &Query, table: &mut Scope) {
         ast::Expr::Function(call) => counted_table(call).is_some_and(|name| table.is_qualifier(&name)),
         _ => false,
     };
-    if table.rules.has_graph_engine && expressions(query).any(|expr| contains(expr, counts_rows)) {
+    if table.rules.corrections.resolves_qualifiers && expressions(query).any(|expr| contains(expr, counts_rows)) {
         let expr = Expr::Literal(Value::Bool(true));
         table.add_hidden(&[Field { name: MARKER.to_owned(), data_type: Type::Boolean, expr }]);
     }

@@ -197,7 +197,7 @@ impl Binder<'_> {
     /// Adds a node with these options, if the rows are upserts.
     fn push_normalize(&mut self, relation: &Relation, options: Normalize) -> Result<Option<usize>, Error> {
         let (Some(key), Some(deleted)) = (relation.upsert_key.clone(), relation.deleted) else { return Ok(None) };
-        let is_ordered = self.session.has_graph_engine() && !options.counts_copies;
+        let is_ordered = self.session.corrections().reconciles_tables && !options.counts_copies;
         let timestamp = self.scans[relation.scan].record_time().filter(|_| is_ordered);
         let kind = NodeKind::Normalize(Normalize { key, deleted, timestamp, ..options });
         self.add(kind, vec![relation.node], self.columns(relation.node).to_vec()).map(Some)

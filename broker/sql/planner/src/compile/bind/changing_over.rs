@@ -53,7 +53,7 @@ impl Binder<'_> {
                 && value(order).is_ok_and(|it| input.time.is_event_time(&it.expr))
         };
         let is_stream = self.is_append_only(input) || input.window_results.is_some();
-        self.session.has_graph_engine()
+        self.session.corrections().has_changing_over
             && specs.iter().all(has_value_order)
             && !(is_stream && specs.iter().all(has_time_order))
     }

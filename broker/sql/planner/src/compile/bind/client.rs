@@ -30,7 +30,7 @@ pub(in crate::compile) fn is_pull_query(query: &Query, catalog: &Catalog, sessio
             || !super::set_functions::selected_calls(query, scope.rules).is_empty();
         // The latest record of a key may be of another type, which does not replace the row.
         let skips_records =
-            source.selected_type().is_some() && session.has_graph_engine() && query.min_offsets.is_empty();
+            source.selected_type().is_some() && session.corrections().has_record_types && query.min_offsets.is_empty();
         has_topic
             && !skips_records
             && !needs_binder

@@ -41,7 +41,7 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
             definition.view = view(query.source().and_then(|name| catalog.find(name)).cloned().into_iter().collect());
         }
         // Only the binder can hide a key.
-        if !(session.has_graph_engine() && has_shadowed_key(&compiled.action)) {
+        if !(session.corrections().hides_keys && has_shadowed_key(&compiled.action)) {
             return Ok(compiled);
         }
     }
@@ -53,18 +53,18 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
     let batch_session = session.clone().at_time(0);
     // A hidden key comes last, so that a statement of an earlier release keeps its lookup.
     let (mut binder, mut selection) = match bound {
-        Err(_) if has_pipeline && session.has_graph_engine() => {
+        Err(_) if has_pipeline && session.corrections().hides_keys => {
             bind(create, catalog, session, Changes::Allowed, MissingKey::Hidden)?
         }
         // Batch queries and materialized views can read a view that no continuous query can.
-        Err(error) if session.has_graph_engine() => {
+        Err(error) if session.corrections().has_batch_views => {
             let (mut binder, selection) = bind_for_batch(create, catalog, &batch_session)?;
             binder.notice(format!("The view cannot have a topic or be read with EMIT: {}.", error.message));
             (binder, selection)
         }
         bound => bound?,
     };
-    if session.has_graph_engine() && selection.relation.record.is_key_unique {
+    if session.corrections().hides_keys && selection.relation.record.is_key_unique {
         selection.hide_shadowed_keys();
     }
     let (output, definition) = binder.define_output(create, &selection)?;
@@ -146,7 +146,11 @@ fn bind<'a>(
         projected_source(query, catalog).is_some_and(|source| copies_records(query, source, is_stream || loses_key));
     let mut binder = Binder::new(catalog, session, copies);
     let mut selection = binder.query(query, binder.context(if is_stream { Changes::Refused } else { changes }))?;
-    if !is_stream && session.has_graph_engine() && !selection.is_limited && !binder.has_time_order(&selection) {
+    if !is_stream
+        && session.corrections().has_batch_views
+        && !selection.is_limited
+        && !binder.has_time_order(&selection)
+    {
         binder.ignore_order(&mut selection);
     } else {
         selection = binder.sort_unbounded(query, selection)?;

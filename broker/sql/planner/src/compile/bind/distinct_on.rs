@@ -21,7 +21,7 @@ impl Binder<'_> {
         conjuncts: Vec<&ast::Expr>,
         cx: Context<'_>,
     ) -> Result<Selection, Error> {
-        self.require_level_5("DISTINCT ON", query.at)?;
+        self.session.corrections().require_extended_syntax("DISTINCT ON", query.at)?;
         // Its expressions are resolved like those of `ORDER BY`.
         let mut rows = Box::new(Query { offset: 0, limit: None, fetch: None, ..query.clone() });
         rows.select.distinct = None;

@@ -120,7 +120,7 @@ impl<'a> Binder<'a> {
     ) -> Result<Relation, Error> {
         match &join.table.kind {
             TableKind::Unnest { .. } if !super::unnest::is_row_by_row(join) => {
-                self.require_level_5("this join with UNNEST", join.table.at)?;
+                self.session.corrections().require_extended_syntax("this join with UNNEST", join.table.at)?;
                 let query = std::sync::Arc::new(inputs.query.only_table(&join.table)?);
                 self.join_lateral(left, &query, join, inputs, may_filter, cx)
             }
@@ -128,7 +128,9 @@ impl<'a> Binder<'a> {
                 self.join_unnest(inputs.query, left, join, arrays, *with_ordinality, cx)
             }
             TableKind::Lateral(query) => self.join_lateral(left, query, join, inputs, may_filter, cx),
-            TableKind::Nested(from) if self.session.has_graph_engine() && is_lateral_group(join, from) => {
+            TableKind::Nested(from)
+                if self.session.corrections().decorrelates_subqueries && is_lateral_group(join, from) =>
+            {
                 // `USING` and `NATURAL` must not see the columns before the comma.
                 let count = left.scope.declared_columns().count();
                 let cx = Context { depth: cx.inner_depth(join.table.at)?, ..cx };
@@ -342,7 +344,7 @@ impl<'a> Binder<'a> {
     fn check_aliases(&self, names: &[Identifier], column_count: usize) -> Result<(), Error> {
         check_name_count(
             names,
-            if self.session.has_graph_engine() { column_count.min(names.len()) } else { column_count },
+            if self.session.corrections().has_extended_aliases { column_count.min(names.len()) } else { column_count },
         )
     }
 

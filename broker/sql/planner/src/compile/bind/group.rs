@@ -185,7 +185,7 @@ impl Binder<'_> {
             && time.is_none()
             && (rules.has_row_without_input
                 || self.is_materialized_view
-                || (rules.has_graph_engine && cx.is_in_expression));
+                || (rules.corrections.aggregates_empty_subqueries && cx.is_in_expression));
         let keeps_empty_groups =
             sets.is_none() && !self.has_batch_results() && keeps_empty_groups(&plan, input.scope.rules);
         let leat_plan::Aggregate { keys, calls, having, key, value, .. } = plan;
@@ -242,7 +242,7 @@ impl Binder<'_> {
         groups.record.key.clone_from(&fields.key);
         let mut selection = Selection::new(groups, fields);
         selection.relation.scope = group_scope(&selection, &late.indexes);
-        if rules.has_graph_engine {
+        if rules.corrections.decorrelates_subqueries {
             selection.relation.scope.set_grouped_rows(row_scope, &keys);
         }
         leaves
@@ -383,7 +383,7 @@ fn split_late<'q: 'n, 'n>(
     let having = query.select.having.as_ref().filter(|having| contains(having, needs_operator) || is_timed(having));
     let mut late = LateItems { indexes: Vec::new(), having };
     let mut roots: Vec<&ast::Expr> = having.into_iter().chain(&query.select.qualify).collect();
-    if scope.rules.has_graph_engine {
+    if scope.rules.corrections.decorrelates_subqueries {
         // These conditions are compiled conjunct by conjunct, so no leaf may span several.
         roots = roots.into_iter().flat_map(conjuncts).collect();
     }

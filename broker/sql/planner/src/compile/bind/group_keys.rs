@@ -49,7 +49,7 @@ pub(super) fn without_constants(query: &Query, scope: &Scope) -> Option<Box<Quer
 
 /// The position of an aggregate stays a constant, by which ksqlDB's users aggregate all rows.
 pub(super) fn resolve_positions(query: &mut Query, session: &Session) -> Result<(), Error> {
-    let item_keys = item_keys(query, session.has_graph_engine());
+    let item_keys = item_keys(query, session.corrections().decorrelates_subqueries);
     let GroupByExpr::Expressions(keys, _) = &mut query.select.group_by else { return Ok(()) };
     let has_sets = keys.iter().any(is_set_list);
     let mut resolved: Vec<(usize, &Expr)> = Vec::new();

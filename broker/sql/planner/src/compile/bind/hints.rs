@@ -54,7 +54,7 @@ impl Binder<'_> {
                 }
                 "scan.bounded.mode" => definition.bound = bound,
                 "idle" | "scan.watermark.idle-timeout" => definition.idle_timeout_ms = duration(setting)?,
-                "history" if self.session.has_graph_engine() => {
+                "history" if self.session.corrections().has_history_hint => {
                     definition.unordered_history = crate::compile::source::is_unordered(setting)?;
                 }
                 "future" => definition.max_future_ms = duration(setting)?,

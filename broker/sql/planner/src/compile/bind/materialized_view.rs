@@ -39,9 +39,6 @@ pub(super) fn keep_open(window: &mut AggregateWindow) {
 }
 
 pub(super) fn create(create: &CreateAs, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    if !session.has_graph_engine() {
-        return Err(Error::at(create.name.at, "CREATE MATERIALIZED VIEW needs feature level 5"));
-    }
     let (already_exists, replaces) = existing(&create.name, create.if_not_exists, create.or_replace, catalog)?;
     if let Some(option) = create.settings.iter().find(|it| REFUSED_OPTIONS.contains(&it.name.as_str())) {
         return Err(not_maintainable(option.at, &format!("a table with the option {}", option.name)));

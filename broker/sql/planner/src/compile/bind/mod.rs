@@ -254,14 +254,6 @@ impl<'a> Binder<'a> {
         self.columns(node).len()
     }
 
-    /// Refuses a form in a statement that brokers of earlier releases would have to compile too.
-    fn require_level_5(&self, form: &str, at: Location) -> Result<(), Error> {
-        if self.session.has_graph_engine() {
-            return Ok(());
-        }
-        Err(Error::unsupported(at, format!("{form} is not supported below feature level 5")))
-    }
-
     fn notice(&mut self, notice: String) {
         if !self.notices.contains(&notice) {
             self.notices.push(notice);
@@ -273,7 +265,7 @@ impl<'a> Binder<'a> {
             super::system::remove_markers(&mut self.graph);
         }
         let (graph, session) = (std::mem::take(&mut self.graph), self.session);
-        if !session.has_graph_engine() {
+        if !session.corrections().orders_joins {
             return optimize::optimize(graph);
         }
         // The first source decides, or the view through which it is read. A constant row is never left out.
@@ -327,7 +319,7 @@ impl<'a> Binder<'a> {
         }
         let graph = self.optimize().map_err(|error| Error::at(STATEMENT, error.0))?;
         Ok((
-            Graph { is_batch: self.is_batch, reconciles_tables: self.session.has_graph_engine(), ..graph },
+            Graph { is_batch: self.is_batch, reconciles_tables: self.session.corrections().reconciles_tables, ..graph },
             self.notices,
         ))
     }

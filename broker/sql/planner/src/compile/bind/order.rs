@@ -72,7 +72,7 @@ pub(super) fn with_order_by_all(query: &Query, items: &[Item<'_>], scope: &Scope
     };
     let name = to_identifier(name);
     let is_name = name.quoted || scope.find(&name).is_some() || items.iter().any(|item| name.matches(&item.name));
-    if is_name || !name.matches("ALL") || !scope.rules.has_graph_engine {
+    if is_name || !name.matches("ALL") || !scope.rules.corrections.has_by_all {
         return None;
     }
     let positions = (1..=items.len()).map(|position| ast::Expr::value(ast::Value::Number(position.to_string(), false)));
@@ -137,7 +137,10 @@ impl Binder<'_> {
     ) -> Result<Selection, Error> {
         let count = query.limit.or(query.fetch);
         if query.with_ties || (count.is_none() && query.offset > 0) {
-            self.require_level_5(if query.with_ties { "WITH TIES" } else { "OFFSET without LIMIT" }, query.at)?;
+            self.session.corrections().require_extended_syntax(
+                if query.with_ties { "WITH TIES" } else { "OFFSET without LIMIT" },
+                query.at,
+            )?;
         }
         match count {
             Some(count @ 1..) if query.with_ties => {

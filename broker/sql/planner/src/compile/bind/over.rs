@@ -29,7 +29,7 @@ pub(super) fn has_frames(query: &Query) -> bool {
 fn spec_of(query: &Query, call: &ast::Expr, cx: Context<'_>) -> Result<WindowSpec, Error> {
     match call {
         ast::Expr::Function(ast::Function { over: Some(over), .. }) => {
-            window_spec(query, over, cx.session.has_graph_engine())
+            window_spec(query, over, cx.session.corrections().chains_named_windows)
         }
         _ => Err(Error::at(location_of(call), "this call has no OVER")),
     }

@@ -189,8 +189,9 @@ impl Binder<'_> {
         let reads_tombstones = is_upserts || (self.copies_records && source.tombstones == TombstonePolicy::Forward);
         let start = cx.start.or(hinted_start.as_ref()).cloned();
         let node = self.graph.nodes.len();
-        let feeds_changelog = is_upserts && definition.is_changelog() && self.session.has_graph_engine();
-        let has_type_column = self.session.has_graph_engine()
+        let feeds_changelog =
+            is_upserts && definition.is_changelog() && self.session.corrections().has_changelog_tables;
+        let has_type_column = self.session.corrections().has_record_types
             && definition.has_record_types()
             && !definition.columns.iter().any(|it| it.name.eq_ignore_ascii_case(TYPE_COLUMN));
         let mut site = ScanSite {

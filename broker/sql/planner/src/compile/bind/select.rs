@@ -38,7 +38,7 @@ impl Binder<'_> {
     pub(super) fn omits_constant_keys(&self, query: &Query) -> bool {
         matches!(query.select.group_by, ast::GroupByExpr::All(_))
             && self.has_batch_results()
-            && self.session.has_graph_engine()
+            && self.session.corrections().has_by_all
     }
 
     /// Checks a query, and calls `bind` with the query's own context.
@@ -50,7 +50,9 @@ impl Binder<'_> {
     ) -> Result<T, Error> {
         check_query(query)?;
         check_position(query, cx)?;
-        query.level_5_form.map_or(Ok(()), |form| self.require_level_5(form, query.at))?;
+        query
+            .extended_form
+            .map_or(Ok(()), |form| self.session.corrections().require_extended_syntax(form, query.at))?;
         self.is_flat &= is_flat(query);
         let common_tables =
             CommonTables { tables: &query.with, outer: cx.common_tables, enclosing: cx.enclosing, working_table: None };
@@ -185,7 +187,7 @@ impl Binder<'_> {
             None => {}
         }
 
-        if query.select.qualify.is_some() && cx.enclosing.is_none() && self.session.has_graph_engine() {
+        if query.select.qualify.is_some() && cx.enclosing.is_none() && self.session.corrections().has_extended_aliases {
             add_aliases(&mut input.scope, items);
         }
         let mut relation = self.compute_late_values(query, input, items, cx)?;
@@ -270,7 +272,9 @@ impl Binder<'_> {
         cx: Context<'_>,
     ) -> Result<Selection, Error> {
         let exprs = Vec::from_iter(query.select.qualify.iter().chain(query.order_by.iter().map(|order| &order.expr)));
-        if self.session.has_graph_engine() && exprs.iter().any(|expr| contains(expr, super::is_subquery)) {
+        if self.session.corrections().decorrelates_subqueries
+            && exprs.iter().any(|expr| contains(expr, super::is_subquery))
+        {
             selection.relation.scope = selection.scope_with_aliases();
         }
         selection.relation = self.compute_subqueries(query, selection.relation, &exprs, cx)?;
@@ -361,7 +365,7 @@ fn items<'q>(query: &'q Query, scope: &Scope, cx: Context<'_>) -> Result<Vec<Ite
     // A source that was declared over an empty topic has no columns.
     let copies_source =
         || query.from.is_some() && query.select.projection.iter().any(|it| it.to_string().ends_with('*'));
-    if items.is_empty() && scope.rules.has_graph_engine && !copies_source() {
+    if items.is_empty() && scope.rules.corrections.checks_query_size && !copies_source() {
         return Err(Error::at(query.at, "this SELECT has no columns").expected("an expression, or * with FROM"));
     }
     Ok(items)

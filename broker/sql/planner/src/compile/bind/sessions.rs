@@ -22,7 +22,9 @@ pub(super) fn session_function(query: &Query) -> Option<&WindowClause> {
 /// Whether a query has sessions by other columns than those of its groups. Below feature level 5,
 /// `PARTITION BY` is ignored.
 pub(super) fn regroups_sessions(query: &Query, session: &Session) -> bool {
-    let Some(clause) = session_function(query).filter(|_| session.has_graph_engine()) else { return false };
+    let Some(clause) = session_function(query).filter(|_| session.corrections().has_partitioned_sessions) else {
+        return false;
+    };
     let table = query.alias().or(query.source());
     let is_column = |key: &ast::Expr, column: &Identifier| match key {
         ast::Expr::Identifier(name) => column.matches(&name.value),
@@ -48,7 +50,7 @@ impl Binder<'_> {
             let error = not_maintainable(clause.at, "the single rows of a SESSION");
             return Err(error.expected("GROUP BY window_start, window_end and the columns of PARTITION BY"));
         }
-        if !self.session.has_graph_engine() {
+        if !self.session.corrections().has_partitioned_sessions {
             let error = Error::at(clause.at, "SESSION is only supported as the input of an aggregation");
             return Err(error.expected("GROUP BY window_start, window_end, and neither in WHERE, ON or an aggregate"));
         }

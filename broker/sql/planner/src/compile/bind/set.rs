@@ -249,7 +249,7 @@ impl Binder<'_> {
         kind: JoinKind,
         cx: Context<'_>,
     ) -> Result<Relation, Error> {
-        self.require_level_5("INTERSECT ALL or EXCEPT ALL", super::STATEMENT)?;
+        self.session.corrections().require_extended_syntax("INTERSECT ALL or EXCEPT ALL", super::STATEMENT)?;
         let mut sides = Vec::new();
         for (operand, fields) in operands {
             let (scope, scan) = (Scope::empty(operand.scope.rules), operand.scan);

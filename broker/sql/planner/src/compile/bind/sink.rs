@@ -101,7 +101,7 @@ impl Binder<'_> {
         // A change event has the row that is deleted.
         if !keeps_upsert_key(&relation, &key) || output.schemas.envelope.is_some() {
             relation = self.normalize(relation)?;
-        } else if relation.upsert_key.is_some() && self.session.has_graph_engine() {
+        } else if relation.upsert_key.is_some() && self.session.corrections().reconciles_tables {
             // The values of a row that `WHERE` drops must not reach the internal topic.
             if let Some(deleted) = relation.deleted {
                 for field in &mut value {

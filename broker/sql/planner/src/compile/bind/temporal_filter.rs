@@ -56,7 +56,7 @@ pub(super) fn filters_by_clock(query: &Query) -> bool {
 
 /// Whether an expression reads a current time that is not a constant.
 pub(super) fn follows_clock(expr: &ast::Expr, rules: DialectRules) -> bool {
-    rules.has_graph_engine && rules.now_ms.is_none() && contains(expr, is_clock_call)
+    rules.corrections.has_temporal_filters && rules.now_ms.is_none() && contains(expr, is_clock_call)
 }
 
 /// The clock, and then the other columns of a condition.

@@ -70,7 +70,7 @@ impl Binder<'_> {
         rules: DialectRules,
     ) -> Result<Relation, Error> {
         if !self.is_batch {
-            self.require_level_5("a query without a topic in FROM", STATEMENT)?;
+            self.session.corrections().require_extended_syntax("a query without a topic in FROM", STATEMENT)?;
         }
         if let Values::Rows(rows) = &values {
             self.size += rows.len() * columns.len();

@@ -64,7 +64,7 @@ pub(super) fn aggregate(
     else {
         return Err(Error::at(query.at, "grouping sets need an operator graph"));
     };
-    if session.has_graphs() && definition.watermark_from_writer {
+    if session.corrections().forwards_watermarks && definition.watermark_from_writer {
         wait_for_session_end(&mut aggregate);
     }
     if is_over_table && !keeps_empty_groups(&aggregate, scope.rules) {

@@ -4,8 +4,9 @@ use super::join_pipeline::connect;
 use super::output::output_definition;
 use super::query::{self, PlannedQuery};
 use crate::compile::catalog::{Catalog, Definition, SourceKind};
+use crate::compile::edition::needs_newer_rules;
 use crate::compile::logical::lineage::Lineage;
-use crate::compile::query::{flatten, needs_version_3, source_of};
+use crate::compile::query::{flatten, source_of};
 use crate::compile::session::Session;
 use crate::compile::source::Options;
 use crate::compile::statement::{ResultWindow, check_no_limit, configure_output, existing};
@@ -18,10 +19,10 @@ use leat_plan::{Body, Placement, Plan, TombstonePolicy};
 pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
     let (already_exists, replaces) = existing(&create.name, create.if_not_exists, create.or_replace, catalog)?;
     if create.is_materialized_view {
-        return Err(needs_version_3(create.name.at, "a materialized view"));
+        return Err(needs_newer_rules(create.name.at, "a materialized view"));
     }
     if let Some(column) = create.columns.first() {
-        return Err(needs_version_3(column.at, "a list of columns for a view"));
+        return Err(needs_newer_rules(column.at, "a list of columns for a view"));
     }
     let mut planned = query::plan(&flatten(&create.query)?, catalog, session)?;
     let source = source_of(&create.query, catalog)?;
@@ -49,7 +50,7 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
         .zip(intermediate)
         .map(|(upstream_join, intermediate)| Box::new((upstream_join.plan, intermediate)));
     let retention_ms = Options(&create.settings).number("retention_ms")?;
-    let watermark_from_writer = session.has_graphs() && planned.plan.output.time.is_none();
+    let watermark_from_writer = session.corrections().forwards_watermarks && planned.plan.output.time.is_none();
     let mut definition =
         Definition { retention_ms, watermark_from_writer, ..output_definition(&planned, source.dialect, replicas) };
     definition.inherit_types(planned.plan.body.fields(), &Lineage::of_plan(&planned.plan, source), &[source], session);
@@ -71,7 +72,7 @@ fn output(
     planned: &mut PlannedQuery,
     session: &Session,
 ) -> Result<Option<i16>, Error> {
-    let is_table_projection = !session.rules(source.dialect).is_v1()
+    let is_table_projection = session.corrections().preserves_records
         && source.kind == SourceKind::Table
         && is_row_by_row(&create.query, &planned.plan);
     if is_table_projection && create.kind == ObjectKind::Table {
@@ -80,7 +81,7 @@ fn output(
     }
     let Plan { output, body, .. } = &mut planned.plan;
     output.is_table = create.kind == ObjectKind::Table && (is_table_projection || matches!(body, Body::Aggregate(_)));
-    if session.has_graphs() {
+    if session.corrections().partitions_by_key {
         output.placement = Placement::GroupKey;
     }
     let kind = if let Body::Aggregate(aggregate) = body { key_window_kind(&aggregate.window) } else { None };

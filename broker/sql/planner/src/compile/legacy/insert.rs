@@ -37,7 +37,7 @@ pub(in crate::compile) fn insert(
         planned.plan.output.key_source = KeySource::Row;
     }
     set_target(&mut planned.plan.output, target, session);
-    if session.has_graphs() && !planned.plan.body.fields().0.is_empty() {
+    if session.corrections().partitions_by_key && !planned.plan.body.fields().0.is_empty() {
         planned.plan.output.placement = Placement::RecordKey;
     }
     let action = Action::Insert { plan: planned.plan.into(), into: target.name.clone() };

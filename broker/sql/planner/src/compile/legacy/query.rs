@@ -4,11 +4,10 @@ use super::body;
 use super::output::has_window;
 use crate::compile::ResultColumn;
 use crate::compile::catalog::{Catalog, Definition, SourceKind};
+use crate::compile::edition::needs_newer_rules;
 use crate::compile::grouped::is_grouped;
 use crate::compile::output::output_of;
-use crate::compile::query::{
-    check_supported, items, needs_version_3, scope_of, source_from, source_of, start_position,
-};
+use crate::compile::query::{check_supported, items, scope_of, source_from, source_of, start_position};
 use crate::compile::scope::{Scope, prune};
 use crate::compile::session::Session;
 use crate::compile::typer::{RowResolver, condition};
@@ -40,8 +39,8 @@ pub(in crate::compile) fn plan(query: &Query, catalog: &Catalog, session: &Sessi
         let error = Error::at(query.at, format!("'{}' has no topic that a pipeline could read", definition.name));
         return Err(error.expected("SELECT without EMIT"));
     }
-    if definition.key_window.is_some() && !session.has_graphs() {
-        return Err(needs_version_3(query.at, "a source with a window_type"));
+    if definition.key_window.is_some() && !session.corrections().has_extended_options {
+        return Err(needs_newer_rules(query.at, "a source with a window_type"));
     }
     if let Some(clause) = &query.join() {
         let needs_two_pipelines = is_grouped(query) || query.has_over || query.window.is_some();
@@ -78,11 +77,11 @@ pub(super) fn plan_in_scope(
     let mut output = output_of(definition, body.fields(), has_window(&body), key_format, rules);
     output.is_table = is_aggregation || definition.kind == SourceKind::Table;
     let keeps_key = matches!(&body, Body::Project { key, .. } if rules.has_flink_records || !key.is_empty());
-    if keeps_key && query.partition_by.is_empty() && !rules.is_v1() {
+    if keeps_key && query.partition_by.is_empty() && rules.corrections.preserves_records {
         output.key_source = KeySource::Record;
     }
     let is_projection = matches!(body, Body::Project { .. });
-    if !rules.is_v1() && is_projection {
+    if rules.corrections.preserves_records && is_projection {
         // No operator waits for the event time of these rows, so future timestamps are harmless.
         source.max_future_ms = None;
         output.keeps_headers = rules.has_ksql_records || definition.kind == SourceKind::Table;
@@ -132,7 +131,7 @@ pub(super) fn prune_columns(plan: &mut Plan, definition: &Definition) -> Vec<lea
 pub(super) fn source(query: &Query, definition: &Definition, session: &Session) -> Source {
     let start = start_position(query.start.as_ref(), definition, session).unwrap_or(StartPosition::Earliest);
     Source {
-        idle_keeps_empty_windows: !session.rules(definition.dialect).is_v1(),
+        idle_keeps_empty_windows: session.corrections().idle_keeps_empty_windows,
         ..source_from(definition, start, session)
     }
 }

@@ -46,7 +46,7 @@ pub fn newer_feature(statement: &Statement, action: &Action, catalog: &Catalog, 
             return Some("The type INTERVAL".to_owned());
         }
         (StatementKind::Define(define), _)
-            if let Some(column) = define.columns.iter().find(|it| it.data_type.needs_level_5) =>
+            if let Some(column) = define.columns.iter().find(|it| it.data_type.is_extension) =>
         {
             return Some(format!("The type of column '{}'", column.name.text));
         }
@@ -55,7 +55,7 @@ pub fn newer_feature(statement: &Statement, action: &Action, catalog: &Catalog, 
         {
             return Some("The option 'debezium-json.database-types'".to_owned());
         }
-        (StatementKind::CreateType { name, data_type, .. }, _) if data_type.needs_level_5 => {
+        (StatementKind::CreateType { name, data_type, .. }, _) if data_type.is_extension => {
             return Some(format!("The definition of type '{}'", name.text));
         }
         (StatementKind::CreateType { data_type, .. }, _) if has_interval(&data_type.data_type) => {
@@ -146,7 +146,7 @@ fn has_interval(data_type: &Type) -> bool {
 
 fn is_known_type(data_type: &sqlparser::ast::DataType) -> bool {
     let name = parse_type_name(&data_type.to_string(), sqlparser::tokenizer::Location::new(0, 0));
-    !name.is_ok_and(|name| name.needs_level_5 || has_interval(&name.data_type))
+    !name.is_ok_and(|name| name.is_extension || has_interval(&name.data_type))
 }
 
 #[rustfmt::skip]

@@ -65,7 +65,7 @@ impl TypeOrigin {
     }
 
     pub(super) fn of(session: &Session) -> TypeOrigin {
-        match session.get(TYPE_ORIGIN_SETTING).filter(|_| session.has_graph_engine()) {
+        match session.get(TYPE_ORIGIN_SETTING).filter(|_| session.corrections().has_logical_types) {
             None | Some("statement") => TypeOrigin::Statement,
             Some("header") => TypeOrigin::Header,
             Some(text) => {
@@ -78,7 +78,7 @@ impl TypeOrigin {
 
 /// The logical type for a name that these rules have resolved to `data_type`.
 pub(super) fn declared(name: &TypeName, data_type: &Type, rules: DialectRules) -> LogicalType {
-    if !rules.has_graph_engine && !name.needs_level_5 {
+    if !rules.corrections.has_logical_types && !name.is_extension {
         return data_type.into();
     }
     // PostgreSQL's `FLOAT` has 64 bits.
@@ -100,7 +100,7 @@ pub(super) fn cast(value: TypedExpr, name: &TypeName, lenient: bool, rules: Dial
         LogicalType::Binary(_) => LogicalType::Bytes,
         other => other.clone(),
     });
-    let applies = name.needs_level_5 || (rules.is_strict && (!rules.has_postgres_types || lineage::is_local(&target)));
+    let applies = name.is_extension || (rules.is_strict && (!rules.has_postgres_types || lineage::is_local(&target)));
     if !applies || target.is_plain() {
         return value;
     }

@@ -24,7 +24,7 @@ impl Definition {
         sources: &[&Definition],
         session: &Session,
     ) {
-        if session.has_graph_engine() {
+        if session.corrections().has_logical_types {
             for (column, field) in self.columns.iter_mut().zip(key.iter().chain(value)) {
                 column.logical_type = lineage.type_of(field);
             }

@@ -4,7 +4,6 @@
 use super::cast::{check_text, convert};
 use super::conditional::{self, common_element, element_type, to_element};
 use super::operand::{Kind, Operand, Scale, WIDE_SCALE, apply, constant};
-use crate::compile::aggregate::require_level_5;
 use crate::compile::call::with_pattern_classes;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
@@ -64,7 +63,7 @@ pub(in crate::compile) fn borrowed_function(
     rules: DialectRules,
     at: Location,
 ) -> Result<TypedExpr, Error> {
-    require_level_5(rules, name, at)?;
+    rules.corrections.require_extended_syntax(name, at)?;
     resolve(name, arguments.iter().cloned().map(Operand::from).collect(), rules, at).map(Operand::into_typed)
 }
 

@@ -38,7 +38,7 @@ impl From<Type> for Target {
 
 /// Parses the name of a type; `None` in other dialects, and for a type of time or a logical one such as `UUID`.
 pub(in crate::compile) fn parse_target(text: &str, rules: DialectRules, at: Location) -> Result<Option<Target>, Error> {
-    if !rules.has_postgres_types || parse_type_name(text, at).is_ok_and(|name| name.needs_level_5) {
+    if !rules.has_postgres_types || parse_type_name(text, at).is_ok_and(|name| name.is_extension) {
         return Ok(None);
     }
     let compact = text.replace(' ', "").to_uppercase();

@@ -5,7 +5,6 @@ use super::cast::convert;
 use super::conditional::unify_operands;
 use super::operand::{Kind, Operand, Scale, WIDE_SCALE, apply, integer};
 use super::pattern;
-use crate::compile::aggregate::require_level_5;
 use crate::compile::coerce::{exact_literal_type, precision_and_scale};
 use crate::compile::number::numeric_type;
 use crate::compile::scope::TypedExpr;
@@ -46,7 +45,7 @@ pub(in crate::compile) fn binary(
     at: Location,
 ) -> Result<TypedExpr, Error> {
     let symbol = op.to_string();
-    require_level_5(rules, &format!("the operator '{symbol}'"), at)?;
+    rules.corrections.require_extended_syntax(&format!("the operator '{symbol}'"), at)?;
     if symbol == "^" {
         return crate::compile::call::function("POWER", rules, vec![left, right], at);
     }
@@ -138,7 +137,7 @@ pub(in crate::compile) fn unary(
     rules: DialectRules,
     at: Location,
 ) -> Result<TypedExpr, Error> {
-    require_level_5(rules, &format!("the operator '{op}'"), at)?;
+    rules.corrections.require_extended_syntax(&format!("the operator '{op}'"), at)?;
     if op == UnaryOperator::Minus
         && is_number_literal(written)
         && let Expr::Literal(number) = &value.expr

@@ -28,8 +28,10 @@ impl<'a> ChangelogInference<'a> {
         let StatementKind::Define(define) = &statement.kind else { return None };
         let (definition, ..) = without_columns(define, session).ok()?;
         let has_columns = define.columns.iter().any(|it| matches!(it.origin, ColumnOrigin::Key | ColumnOrigin::Value));
-        let applies =
-            definition.is_changelog() && definition.connector.is_none() && !has_columns && session.has_graph_engine();
+        let applies = definition.is_changelog()
+            && definition.connector.is_none()
+            && !has_columns
+            && session.corrections().has_changelog_tables;
         applies.then_some(ChangelogInference { statement, define, definition })
     }
 

@@ -2,7 +2,7 @@
 
 use super::Part;
 use crate::compile::catalog::{Catalog, Definition};
-use crate::compile::query::needs_version_3;
+use crate::compile::edition::needs_newer_rules;
 use crate::compile::session::Session;
 use crate::compile::source::{Options, timestamp_format};
 use crate::sql::{Error, Setting, StatementKind};
@@ -130,8 +130,8 @@ impl FormatOptions {
         let key_or_both = key.or(options.find("format").filter(|_| formats[0].schema_format().is_some()));
         for (setting, format) in [key_or_both, value].into_iter().zip(*formats) {
             let setting = setting.filter(|it| format.schema_format().is_some() || has_envelope(it));
-            if let Some(setting) = setting.filter(|_| !session.has_graphs()) {
-                return Err(needs_version_3(setting.value_location, &format!("the format {}", setting.value)));
+            if let Some(setting) = setting.filter(|_| !session.corrections().has_schema_formats) {
+                return Err(needs_newer_rules(setting.value_location, &format!("the format {}", setting.value)));
             }
         }
         let envelope = Envelope { has_primary_key: false, includes_schema: false, has_database_types: false };
@@ -263,14 +263,14 @@ pub(in crate::compile) fn schema_options(definition: &Definition) -> Vec<(&'stat
 /// Refuses to read or write formats with a schema under rules that do not have them.
 pub(in crate::compile) fn check_rules(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<(), Error> {
     let target = match kind {
-        _ if session.has_graphs() => return Ok(()),
+        _ if session.corrections().has_schema_formats => return Ok(()),
         StatementKind::InsertSelect { into, .. } | StatementKind::InsertValues { into, .. } => Some(into),
         StatementKind::Select(_) | StatementKind::CreateAs(_) | StatementKind::AssertRow(_) => None,
         _ => return Ok(()),
     };
     let mut names = kind.source_names().into_iter().chain(target);
     match names.find(|name| catalog.find(name).is_some_and(|it| it.has_schemas() || it.connector.is_some())) {
-        Some(name) => Err(needs_version_3(name.at, &format!("the format of '{}'", name.text))),
+        Some(name) => Err(needs_newer_rules(name.at, &format!("the format of '{}'", name.text))),
         None => Ok(()),
     }
 }

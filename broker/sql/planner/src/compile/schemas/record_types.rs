@@ -77,7 +77,7 @@ impl RecordTypes {
         let StatementKind::Define(define) = &statement.kind else { return None };
         let (source, ..) = without_columns(define, session).ok()?;
         let is_framed = source.key_format.is_framed() || source.value_format.is_framed();
-        (is_framed && !source.is_changelog() && session.has_graph_engine()).then_some(source)
+        (is_framed && !source.is_changelog() && session.corrections().has_record_types).then_some(source)
     }
 
     /// What follows the SQL type in the declaration of a column with the record's type.

@@ -55,7 +55,7 @@ pub(super) fn type_settings(definition: &Definition, part: Part, source: Option<
 impl Session {
     /// Whether records are resolved to reader schemas, and not only matched by name.
     pub fn resolves_schemas(&self) -> bool {
-        self.has_graph_engine() || self.get(RESOLVES_SETTING).is_some()
+        self.corrections().resolves_schemas || self.get(RESOLVES_SETTING).is_some()
     }
 
     /// Gives the key and value formats that a statement declares or writes the rules of its dialect
@@ -63,7 +63,7 @@ impl Session {
     pub(in crate::compile) fn apply_conventions(&self, formats: &mut [Format; 2], dialect: Dialect) {
         for (part, format) in Part::ALL.into_iter().zip(formats) {
             let Format::Schema(format) = format else { continue };
-            format.resolves = self.has_graph_engine();
+            format.resolves = self.corrections().resolves_schemas;
             format.conventions = match format.conventions {
                 Conventions::Flink => continue,
                 _ if format.resolves && dialect.is_standard() => Conventions::Standard,
@@ -134,7 +134,7 @@ impl Session {
     fn resolve(&self, definition: Option<&Definition>, formats: [&mut Format; 2], schemas: &mut RecordSchemas) {
         let has_key_fields = match *formats[0] {
             Format::Schema(_) => self.resolves_schemas(),
-            format => format == Format::Json && self.has_graph_engine(),
+            format => format == Format::Json && self.corrections().resolves_schemas,
         };
         let table = definition.filter(|it| has_key_fields && it.kind == SourceKind::Table && !it.materialized);
         schemas.key.key_column_count =
@@ -183,15 +183,15 @@ impl Session {
         }
         for (schema, setting) in [&mut schemas.key, &mut schemas.value].into_iter().zip(TARGET_READER_SETTINGS) {
             // Once the schema to write is chosen, the plan no longer depends on the target's reader schema.
-            if schema.id.is_some() || !self.has_graph_engine() {
+            if schema.id.is_some() || !self.corrections().resolves_schemas {
                 let id: Option<i32> = self.get(setting).and_then(|id| id.parse().ok());
                 schema.reader = id.map(|_| ReaderSchema { id, ..ReaderSchema::default() });
             }
-            if self.has_graph_engine() { keep_written_type(schema) } else { schema.record_types.clear() }
+            if self.corrections().has_record_types { keep_written_type(schema) } else { schema.record_types.clear() }
         }
         for format in formats {
             if let Format::Schema(format) = format {
-                format.resolves = self.has_graph_engine();
+                format.resolves = self.corrections().resolves_schemas;
             }
         }
     }

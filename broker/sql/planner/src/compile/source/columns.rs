@@ -36,7 +36,8 @@ pub(super) fn add_columns(
     definition.key_in_value = rules.has_flink_records && has_flink_layout && !except_key;
     let (mut key_count, mut value_count) = (0, 0);
     for column in &define.columns {
-        let name = if rules.is_v1() { column.name.text.clone() } else { session.name(&column.name) };
+        let name =
+            if rules.corrections.has_dialect_names { session.name(&column.name) } else { column.name.text.clone() };
         if definition.columns.iter().any(|other| other.name == name) {
             return Err(Error::of(
                 SqlState::DUPLICATE_COLUMN,
@@ -100,7 +101,7 @@ pub(super) fn add_columns(
         let pg_type = column.data_type.pg_type.map(|it| (it, column.data_type.length.map(|(length, _)| length)));
         definition.columns.push(DefinitionColumn { pg_type, ..DefinitionColumn::new(name, logical_type, origin) });
     }
-    if rules.version >= 3 {
+    if rules.corrections.orders_key_fields {
         // Flink writes a key's fields in the order of `PRIMARY KEY` or `key.fields`.
         let declared = |index: &usize| key_fields.iter().position(|name| *name == define.columns[*index].name.text);
         let mut keys = definition.key_columns();

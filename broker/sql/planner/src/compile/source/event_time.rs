@@ -97,7 +97,7 @@ pub(super) fn set_event_time(
             let index_of = |matches: &dyn Fn(&str) -> bool| definition.columns.iter().position(|it| matches(&it.name));
             definition.time_column = index_of(&|other| other == name.text).or(index_of(&|other| name.matches(other)));
         }
-        if time.data_type == Type::Date && session.has_graphs() {
+        if time.data_type == Type::Date && session.corrections().has_date_event_times {
             time = crate::compile::coerce::cast_to(time, &Type::Timestamp, false, setting.value_location)?;
         }
         definition.event_time =

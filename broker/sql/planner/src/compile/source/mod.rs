@@ -16,6 +16,7 @@ use super::catalog::{Bound, Definition, Dialect, SourceKind};
 use super::connector::ConnectorDefinition;
 use super::schemas::{self, FormatOptions};
 use super::session::Session;
+use crate::compile::edition::needs_newer_rules;
 use crate::sql::{self, Define, Error, ObjectKind, Setting};
 use leat_plan::{ColumnOrigin, Format, RecordSchemas, TimestampFormat, Unwrapped};
 
@@ -98,7 +99,7 @@ pub(super) fn without_columns(
         definition.schemas.has_native_events = definition.is_changelog();
         definition.schemas.envelope.take_if(|envelope| envelope.has_primary_key);
         definition.connector = Some(connector);
-    } else if definition.is_changelog() && session.has_graph_engine() {
+    } else if definition.is_changelog() {
         // Nothing in the topic shows that a truncation was skipped.
         notices.push(format!(
             "By default, Debezium sends no event for TRUNCATE, and {} would keep the rows. Set \
@@ -135,8 +136,8 @@ fn dialect_of(options: &Options<'_>, session: &Session) -> Result<Dialect, Error
     match options.find("dialect") {
         _ if options.find("connector").is_some() => Ok(Dialect::Flink),
         None => Ok(Dialect::Ksql),
-        Some(setting) if !session.has_graphs() => {
-            Err(super::query::needs_version_3(setting.at, "the option 'dialect'"))
+        Some(setting) if !session.corrections().has_extended_options => {
+            Err(needs_newer_rules(setting.at, "the option 'dialect'"))
         }
         Some(setting) => Dialect::from_name(&setting.value).filter(|it| *it != Dialect::Flink).ok_or_else(|| {
             let error = Error::at(setting.value_location, format!("there is no dialect '{}'", setting.value));

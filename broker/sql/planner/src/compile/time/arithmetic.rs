@@ -25,7 +25,7 @@ pub(in crate::compile) fn add_months(
 ) -> Result<Option<TypedExpr>, Error> {
     let (rules, at) = (resolver.rules(), location_of(interval));
     let is_additive = matches!(op, BinaryOperator::Plus | BinaryOperator::Minus);
-    if !rules.has_graph_engine
+    if !rules.corrections.has_time_expressions
         || !is_additive
         || !matches!(time.data_type.in_millis(), Timestamp | Date)
         || !super::interval::has_months(interval)
@@ -53,7 +53,9 @@ pub(in crate::compile) fn operator(
     at: Location,
 ) -> Result<Option<TypedExpr>, Error> {
     let op = match op {
-        _ if !rules.has_graph_engine || !(is_temporal(&left.data_type) || is_temporal(&right.data_type)) => {
+        _ if !rules.corrections.has_time_expressions
+            || !(is_temporal(&left.data_type) || is_temporal(&right.data_type)) =>
+        {
             return Ok(None);
         }
         BinaryOperator::Plus => Add,

@@ -34,7 +34,7 @@ pub(super) fn is_interval_type(data_type: &ast::DataType) -> bool {
 /// Earlier releases could not compile a stored statement with these names.
 fn check_type_name(name: &ast::DataType, rules: DialectRules, at: Location) -> Result<(), Error> {
     let text = name.to_string().trim().to_uppercase();
-    if !rules.has_graph_engine
+    if !rules.corrections.has_time_expressions
         && (text == "INTERVAL" || text.starts_with("TIMESTAMPTZ") || text.ends_with("WITH TIME ZONE"))
     {
         return Err(Error::of(SqlState::UNDEFINED_OBJECT, at, format!("there is no type '{text}'")));
@@ -110,11 +110,11 @@ pub(in crate::compile) fn typed_literal(
     rules: DialectRules,
 ) -> Result<Option<TypedExpr>, Error> {
     check_type_name(&literal.data_type, rules, literal.value.span.start)?;
-    if !rules.has_graph_engine || !is_temporal(data_type) {
+    if !rules.corrections.has_time_expressions || !is_temporal(data_type) {
         return Ok(None);
     }
     let value = literal.value.value.clone().into_string().unwrap_or_default();
-    let is_micros = rules.has_micros() && (data_type.is_micros() || is_finer_than_millis(&value));
+    let is_micros = rules.corrections.has_micros && (data_type.is_micros() || is_finer_than_millis(&value));
     let to = if is_micros { data_type.in_micros() } else { data_type.in_millis() };
     let parsed = from_text(text(&value), &to, !rules.has_postgres_times || is_zoned_type(&literal.data_type), rules);
     let parsed = evaluated(&with_precision(parsed, &to, &literal.data_type, rules), literal.value.span.start)?;
@@ -154,7 +154,7 @@ pub(in crate::compile) fn cast(
     // The other dialects keep their nulls, but need not fail for `'2000-1-1'`.
     let is_required_literal = !is_lenient && matches!(operand.expr, Expr::Literal(_));
     let expr = match (&from.in_millis(), &to.in_millis()) {
-        _ if !rules.has_graph_engine => return Ok(operand),
+        _ if !rules.corrections.has_time_expressions => return Ok(operand),
         (Type::String, Type::Interval) if interval::has_months(source) => return Err(interval::months_error(at)),
         (Type::String, Type::Date | Type::Timestamp) if rules.has_ksql_corrections() => {
             return Ok(TypedExpr::new(folded(Expr::Call(&COMPLETE_DATE, vec![operand.expr], None)), Type::String));
@@ -210,7 +210,7 @@ fn is_column(expr: &ast::Expr, names: &[&str]) -> bool {
 
 /// In `NOW() - ROWTIME`, the record time is a timestamp.
 pub(in crate::compile) fn align_difference(operands: [(&ast::Expr, &mut TypedExpr); 2], rules: DialectRules) {
-    let has_time = rules.has_graph_engine && operands.iter().any(|(_, it)| it.data_type.is_timestamp());
+    let has_time = rules.corrections.has_time_expressions && operands.iter().any(|(_, it)| it.data_type.is_timestamp());
     for (source, operand) in operands {
         if has_time && operand.data_type == Type::BigInt && is_record_time(source) {
             operand.data_type = Type::Timestamp;
@@ -228,7 +228,7 @@ fn widest<'a>(first: Type, mut all: impl Iterator<Item = &'a TypedExpr> + Clone,
 /// Parses the string literals among the alternatives of a `CASE` or `COALESCE` that starts with a time.
 pub(in crate::compile) fn align_literals(values: &mut [TypedExpr], rules: DialectRules) {
     let first = values.first().map(|it| it.data_type.clone());
-    let Some(to) = first.filter(|it| rules.has_graph_engine && is_temporal(it)) else { return };
+    let Some(to) = first.filter(|it| rules.corrections.has_time_expressions && is_temporal(it)) else { return };
     let to = widest(to, values.iter(), rules);
     for value in values.iter_mut().filter(|it| it.data_type == Type::String) {
         if let Ok(expr) = convert(value.clone(), &to, rules, Location::new(0, 0)) {
@@ -240,7 +240,7 @@ pub(in crate::compile) fn align_literals(values: &mut [TypedExpr], rules: Dialec
 /// The text of an interval, which the general casts lack. Other values stay as they are.
 pub(in crate::compile) fn interval_as_text(value: TypedExpr, rules: DialectRules) -> TypedExpr {
     match value.data_type {
-        Type::Interval | Type::IntervalMicros if rules.has_graph_engine => {
+        Type::Interval | Type::IntervalMicros if rules.corrections.has_time_expressions => {
             TypedExpr::new(call_for(&value.data_type, "INTERVAL_TO_TEXT", [value.expr]), Type::String)
         }
         _ => value,
@@ -282,7 +282,7 @@ pub(in crate::compile) fn align_operands<'a>(
     operands: impl IntoIterator<Item = (&'a ast::Expr, &'a mut TypedExpr)>,
     rules: DialectRules,
 ) -> Result<(), Error> {
-    let operands: Vec<_> = operands.into_iter().filter(|_| rules.has_graph_engine).collect();
+    let operands: Vec<_> = operands.into_iter().filter(|_| rules.corrections.has_time_expressions).collect();
     let temporal = operands.iter().map(|(_, it)| &it.data_type).find(|it| is_temporal(it)).cloned();
     let temporal = temporal.map(|first| widest(first, operands.iter().map(|(_, it)| &**it), rules));
     let is_time_literal = |expr: &Expr| matches!(expr, Expr::Literal(Value::String(text)) if text.get(..10).and_then(leat_values::expr::time::parse_date).is_some());

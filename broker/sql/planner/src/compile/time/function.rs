@@ -101,7 +101,7 @@ pub(in crate::compile) fn compile_call(
     resolver: &mut dyn Resolver,
 ) -> Result<Option<TypedExpr>, Error> {
     match expr {
-        _ if !resolver.rules().has_graph_engine => Ok(None),
+        _ if !resolver.rules().corrections.has_time_expressions => Ok(None),
         ast::Expr::Extract { field, expr, .. } => {
             extract(&field.to_string(), expr, Syntax::Extract, resolver).map(Some)
         }

@@ -122,7 +122,7 @@ pub(in crate::compile) fn compare_with_months(
         BinaryOperator::GtEq => Comparison::GtEq,
         _ => return None,
     };
-    if !resolver.rules().has_graph_engine || !(is_month_interval(left) || is_month_interval(right)) {
+    if !resolver.rules().corrections.has_time_expressions || !(is_month_interval(left) || is_month_interval(right)) {
         return None;
     }
     let length =
@@ -276,7 +276,7 @@ pub(in crate::compile) fn interval_value(
     check_postgres_form(expr, rules)?;
     let ms = match (interval_ms(interval), literal_text(&interval.value), unit_of(interval.leading_field.as_ref())) {
         (Some(ms), ..) => int(ms),
-        _ if !rules.has_graph_engine => return Err(invalid(at)),
+        _ if !rules.corrections.has_time_expressions => return Err(invalid(at)),
         _ if has_months(expr) => return Err(months_error(at)),
         _ if let Some(micros) = literal_micros(expr) => return Ok(TypedExpr::new(int(micros), Type::IntervalMicros)),
         (_, None, None) if interval.leading_field.as_ref().is_some_and(|unit| is_microsecond(&unit.to_string())) => {

@@ -119,7 +119,8 @@ pub(in crate::compile) fn check_patterns(
 ) -> Result<(), Error> {
     let Eval::Time(index, _) = function.eval else { return Ok(()) };
     let pattern = arguments.get(index).and_then(constant_text);
-    let Some(pattern) = pattern.filter(|it| rules.has_graph_engine && it.len() <= PATTERN_BYTES_MAX) else {
+    let Some(pattern) = pattern.filter(|it| rules.corrections.has_time_expressions && it.len() <= PATTERN_BYTES_MAX)
+    else {
         return Ok(());
     };
     let tokens = corrected(&pattern);

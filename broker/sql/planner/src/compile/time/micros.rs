@@ -37,7 +37,7 @@ pub(in crate::compile) fn call_overload(
     at: Location,
 ) -> Result<Option<TypedExpr>, Error> {
     let has_micro_time = arguments.iter().any(|it| it.data_type.is_micros());
-    if !(has_micro_time || (rules.has_micros() && arguments.iter().any(names_microsecond))) {
+    if !(has_micro_time || (rules.corrections.has_micros && arguments.iter().any(names_microsecond))) {
         return Ok(None);
     }
     let is_time = |it: &Parameter| {
@@ -180,7 +180,7 @@ pub(in crate::compile) fn keep_parsed_micros(parsed: TypedExpr, rules: DialectRu
     let format = leat_values::expr::TimeFormat::with_zone_name(pattern.as_deref(), None, false);
     let digits = format.map_or(0, |format| format.fraction_digits());
     let name = function.name();
-    if digits <= 3 || !rules.has_micros() {
+    if digits <= 3 || !rules.corrections.has_micros {
         return parsed;
     }
     if !rules.is_strict {

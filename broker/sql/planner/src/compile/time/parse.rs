@@ -40,7 +40,7 @@ pub(super) fn parse(it: &Call<'_>) -> Result<TypedExpr, Error> {
         ("DATE_FORMAT", 2)
             if has_text
                 && !rules.is_strict
-                && rules.has_micros()
+                && rules.corrections.has_micros
                 && constant_text(&it.arguments[1].expr).is_some_and(|pattern| pattern.contains("SSSS")) =>
         {
             let time = crate::compile::coerce::cast_to(it.arguments[0].clone(), &Type::TimestampMicros, true, it.at)?;

@@ -80,7 +80,7 @@ pub(super) fn is_finer_than_millis(text: &str) -> bool {
 pub(in crate::compile) fn has_micros(value: &TypedExpr, rules: DialectRules) -> bool {
     match &value.expr {
         Expr::Literal(Value::String(text)) => {
-            rules.has_micros() && rules.dialect != Dialect::Ksql && is_finer_than_millis(text)
+            rules.corrections.has_micros && rules.dialect != Dialect::Ksql && is_finer_than_millis(text)
         }
         _ => value.data_type.is_micros(),
     }

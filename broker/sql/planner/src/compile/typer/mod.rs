@@ -38,7 +38,7 @@ pub(super) fn compile_expr(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Res
 
 /// Some forms repeat an operand, so nesting them would take exponential memory.
 fn check_size(size: usize, expr: &ast::Expr, rules: DialectRules) -> Result<(), Error> {
-    if size <= SIZE_MAX || !rules.has_graph_engine {
+    if size <= SIZE_MAX || !rules.corrections.checks_query_size {
         return Ok(());
     }
     let error = Error::of(
@@ -130,7 +130,9 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
             let operand = time::cast(inner, operand, data_type, &target_type, lenient, rules)?;
             let cast = cast_with(rules.casts, operand, &target_type, lenient, location_of(inner))?;
             let with_logical_type = |cast| super::logical::cast(cast, &type_name, lenient, rules);
-            if let Some(precision) = type_name.precision.filter(|_| rules.casts_apply_length && rules.version >= 3) {
+            if let Some(precision) =
+                type_name.precision.filter(|_| rules.casts_apply_length && rules.corrections.casts_apply_precision)
+            {
                 return super::temporal::truncate(cast, precision, rules, location_of(inner)).map(with_logical_type);
             }
             match type_name.length.filter(|_| rules.casts_apply_length) {

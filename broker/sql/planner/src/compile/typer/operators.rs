@@ -29,7 +29,7 @@ pub(super) fn unary(op: UnaryOperator, operand: &ast::Expr, resolver: &mut dyn R
             postgresql::unary(op, operand, value, resolver.rules(), location_of(operand))
         }
         UnaryOperator::Plus | UnaryOperator::Minus
-            if value.data_type == Type::Null && resolver.rules().has_graph_engine =>
+            if value.data_type == Type::Null && resolver.rules().corrections.has_null_arithmetic =>
         {
             Ok(value)
         }
@@ -59,8 +59,9 @@ pub(super) fn binary(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Ty
         match inner {
             ast::Expr::BinaryOp { left, op, right } if *op != BinaryOperator::Arrow => {
                 // An interval of months is no value, so the time that it is added to comes first.
-                let is_swapped =
-                    *op == BinaryOperator::Plus && resolver.rules().has_graph_engine && time::is_month_interval(left);
+                let is_swapped = *op == BinaryOperator::Plus
+                    && resolver.rules().corrections.has_time_expressions
+                    && time::is_month_interval(left);
                 let (left, right) = if is_swapped { (right, left) } else { (left, right) };
                 pending_operations.push((left.as_ref(), op, right.as_ref()));
                 inner = left;
@@ -172,7 +173,7 @@ fn operator(
         BinaryOperator::Divide => return arithmetic(Operator::Divide, left, right, rules, at),
         BinaryOperator::Modulo => return arithmetic(Operator::Modulo, left, right, rules, at),
         BinaryOperator::DuckIntegerDivide => {
-            crate::compile::aggregate::require_level_5(rules, "the operator '//'", at)?;
+            rules.corrections.require_extended_syntax("the operator '//'", at)?;
             if [&left, &right].iter().any(|it| !matches!(it.data_type, Type::Integer | Type::BigInt | Type::Null)) {
                 return Err(Error::at(at, "'//' is defined only for integers").expected("TRUNC(x / y)"));
             }

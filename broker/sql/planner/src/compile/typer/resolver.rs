@@ -48,9 +48,9 @@ pub(in crate::compile) trait Resolver {
         name: &str,
         at: Location,
     ) -> Result<TypedExpr, Error> {
-        let remedy = match self.rules().version {
-            3.. => "it in SELECT or ORDER BY, outside of other such calls; QUALIFY filters by it",
-            _ => "OVER in a SELECT without GROUP BY",
+        let remedy = match self.rules().corrections.uses_binder {
+            true => "it in SELECT or ORDER BY, outside of other such calls; QUALIFY filters by it",
+            false => "OVER in a SELECT without GROUP BY",
         };
         Err(Error::of(SqlState::WINDOWING_ERROR, at, format!("{name} OVER is not allowed here")).expected(remedy))
     }
@@ -90,12 +90,14 @@ impl Resolver for RowResolver<'_> {
                 let names: Vec<_> = parts.iter().map(crate::sql::to_identifier).collect();
                 let has_schema = matches!(&names[..], [schema, table, _, ..] if crate::sql::Schema::of(schema).is_some()
                     && self.0.is_qualifier(table) && !self.0.is_qualifier(schema) && self.0.column(schema).is_err());
-                let mut path =
-                    names.into_iter().skip(usize::from(has_schema && self.0.rules.has_graph_engine)).peekable();
+                let mut path = names
+                    .into_iter()
+                    .skip(usize::from(has_schema && self.0.rules.corrections.resolves_qualifiers))
+                    .peekable();
                 let Some(first) = path.next() else { return Err(Error::at(UNKNOWN_LOCATION, "a name is missing")) };
                 let column = match path.next_if(|_| self.0.is_qualifier(&first)) {
                     Some(column) => self.0.qualified_column(&first, &column)?,
-                    None if self.0.rules.has_graph_engine && self.0.level_of(&first, 0).is_none() => {
+                    None if self.0.rules.corrections.resolves_qualifiers && self.0.level_of(&first, 0).is_none() => {
                         return Err(self.0.unknown_qualifier(&first));
                     }
                     None => self.0.column(&first)?,

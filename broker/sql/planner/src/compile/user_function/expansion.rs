@@ -49,8 +49,8 @@ impl Drop for ExpansionGuard {
 /// Lets expressions call the functions of a statement or a view, as long as the result lives.
 pub(in crate::compile) fn enter(session: &Session) -> Result<ExpansionGuard, Error> {
     let (mut functions, mut bytes, at) = (UserFunctions::default(), 0, Location::new(0, 0));
-    let is_supported = || session.has_graph_engine() && session.has_graphs();
-    for (name, value) in session.iter().filter(|(name, _)| name.starts_with(FUNCTION_PREFIX) && is_supported()) {
+    let is_supported = session.corrections().has_user_functions;
+    for (name, value) in session.iter().filter(|(name, _)| name.starts_with(FUNCTION_PREFIX) && is_supported) {
         bytes += value.len();
         if bytes > STORED_BYTES_MAX {
             return Err(too_complex(at, format!("the statement's functions have more than {STORED_BYTES_MAX} bytes")));

@@ -1,11 +1,12 @@
 //! Compiles `CREATE FUNCTION`, `DROP FUNCTION` and `SHOW CREATE FUNCTION`.
 
 use super::{Settings, UserFunction, UserFunctions, expansion, inline};
+use crate::compile::edition::needs_newer_rules;
 use crate::compile::scope::Scope;
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::compile::{
-    Catalog, DIALECT_SETTING, Dialect, DialectRules, ENGINE_SETTING, REVISION_SETTING, RULES_SETTING, Session,
-    TYPE_PREFIX, ZONE_SETTING, notices, query,
+    Catalog, DIALECT_SETTING, Dialect, DialectRules, EDITION_SETTINGS, Session, TYPE_PREFIX, ZONE_SETTING, notices,
+    query,
 };
 use crate::sql::{self, Error, ErrorKind, FunctionStatement, FunctionSyntax, Identifier, StatementKind, walk};
 use leat_values::SqlState;
@@ -44,11 +45,8 @@ pub(in crate::compile) fn compile(
     match statement {
         FunctionStatement::Create { function, or_replace, if_not_exists } => {
             let (name, replaces) = (&function.name, functions.get(&function.name.text).is_some());
-            if !session.has_graph_engine() {
-                return Err(Error::unsupported(name.at, "CREATE FUNCTION is not available at this feature level"));
-            }
-            if !session.has_graphs() {
-                return Err(query::needs_version_3(name.at, "CREATE FUNCTION"));
+            if !session.corrections().has_user_functions {
+                return Err(needs_newer_rules(name.at, "CREATE FUNCTION"));
             }
             if !replaces {
                 check_new_name(name, functions)?;
@@ -101,9 +99,9 @@ fn find(name: &Identifier, functions: &UserFunctions) -> Result<Arc<UserFunction
 }
 
 fn define(syntax: &FunctionSyntax, catalog: &Catalog, session: &Session) -> UserFunction {
-    let names = [RULES_SETTING, REVISION_SETTING, ENGINE_SETTING, DIALECT_SETTING, ZONE_SETTING, "identifier.case"];
+    let names = EDITION_SETTINGS.into_iter().chain([DIALECT_SETTING, ZONE_SETTING, "identifier.case"]);
     let mut settings: Settings =
-        names.into_iter().filter_map(|name| Some((name.to_owned(), session.get(name)?.to_owned()))).collect();
+        names.filter_map(|name| Some((name.to_owned(), session.get(name)?.to_owned()))).collect();
     let text = syntax.text.to_lowercase();
     let types = catalog.types().iter().filter(|(name, _)| sql::has_word(&text, name));
     settings.extend(types.map(|(name, data_type)| (format!("{TYPE_PREFIX}{name}"), data_type.to_string())));

@@ -216,11 +216,16 @@ impl Function {
         format!("{}({})", self.name(), arguments.join(", "))
     }
 
-    /// Prepares the context of a call, if it is constant. `is_v1` selects semantics version 1.
+    /// Prepares the context of a call, if it is constant. With `is_finite`, NaN and infinity are errors.
     ///
     /// # Errors
     /// Fails if a pattern is invalid.
-    pub fn prepare(&self, arguments: &[Expr], types: &[Type], is_v1: bool) -> Result<Option<CallContext>, EvalError> {
+    pub fn prepare(
+        &self,
+        arguments: &[Expr],
+        types: &[Type],
+        is_finite: bool,
+    ) -> Result<Option<CallContext>, EvalError> {
         let constant = |index: usize| {
             let argument = arguments.get(index).filter(|argument| argument.is_constant())?;
             Some(argument.eval(&[]).ok()?.as_str()?.to_owned())
@@ -241,7 +246,7 @@ impl Function {
                 are_constant.then(prepare).transpose()?.map(CallContext::Time)
             }
             Eval::Typed(_) => Some(CallContext::Types(types.to_vec())),
-            Eval::Plain(_) if is_v1 && self.result == Returns::Double => Some(CallContext::Finite),
+            Eval::Plain(_) if is_finite && self.result == Returns::Double => Some(CallContext::Finite),
             _ => None,
         })
     }

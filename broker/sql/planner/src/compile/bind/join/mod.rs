@@ -150,16 +150,16 @@ impl Binder<'_> {
             join.condition.others.retain(|other| *other != expr);
             inputs.conjuncts.push(conjunct);
         }
-        let exists_in_version_2 = inputs.join_count == 1
+        let is_single_lookup = inputs.join_count == 1
             && (is_lookup_in_batch || matches!(mode, JoinMode::Lookup(_) | JoinMode::Temporal(_)))
             && !ksql.as_ref().is_some_and(KsqlJoin::is_windowed);
         let (mut joined, right, first_right) = self.add_join(&mut join, mode)?;
         let merged = using.iter().map(|it| (it.field(0).name, joined_value(it, kind, first_right))).collect();
         joined.scope = Scope::joined(joined.scope, right.shifted(first_right), merged);
-        let is_flat = exists_in_version_2 && self.is_flat;
+        let is_flat = is_single_lookup && self.is_flat;
         join.condition.equalities.retain(|equality| !equality.is_correlation);
         joined.record = joined_record(&join.condition.equalities, kind, first_right, is_flat, cx.session);
-        if inputs.has_ksql_form && !exists_in_version_2 {
+        if inputs.has_ksql_form && !is_single_lookup {
             joined.scope.use_ksql_names();
             if let Some(ksql) = ksql {
                 let mut formats = self.scans[joined.scan..].iter().map(|site| site.definition.key_format);

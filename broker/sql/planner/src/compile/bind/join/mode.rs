@@ -261,7 +261,7 @@ impl Binder<'_> {
             joins_late_rows: emits_unmatched
                 && join.kind.has_right_columns()
                 && !is_by_window
-                && self.session.has_graph_engine(),
+                && self.session.corrections().joins_late_rows,
         })))
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn joined_record(
     equalities: &[Equality],
     kind: JoinKind,
     first_right: usize,
-    exists_in_version_2: bool,
+    is_single_lookup: bool,
     session: &Session,
 ) -> Record {
     let mut record = Record { omits_null_key: kind != JoinKind::Inner, ..Record::default() };
@@ -51,7 +51,7 @@ pub(super) fn joined_record(
         // -0.0 equals 0.0.
         let is_identical = value.data_type == equality.operands[1].1.data_type && value.data_type != Type::Double;
         if kind == JoinKind::Inner
-            && (is_identical || exists_in_version_2)
+            && (is_identical || is_single_lookup)
             && equality.operands[1].1.expr == equality.exprs[1]
             && value.expr == equality.exprs[0]
         {

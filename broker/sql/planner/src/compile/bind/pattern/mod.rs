@@ -95,7 +95,7 @@ impl Binder<'_> {
     }
 
     fn check_match_clause(&self, clause: &MatchClause) -> Result<(), Error> {
-        self.require_level_5("MATCH_RECOGNIZE", clause.at)?;
+        self.session.corrections().require_extended_syntax("MATCH_RECOGNIZE", clause.at)?;
         if self.is_materialized_view {
             Err(super::materialized_view::not_maintainable(clause.at, "MATCH_RECOGNIZE"))
         } else if let Some(at) = clause.pattern.end_anchor.filter(|_| !self.is_batch) {

@@ -56,7 +56,7 @@ impl Binder<'_> {
         shortcut: Shortcut,
         bind: impl FnOnce(&mut Self) -> Result<T, Error>,
     ) -> Result<Option<T>, Error> {
-        if !self.session.has_graph_engine() {
+        if !self.session.corrections().decorrelates_subqueries {
             return bind(self).map(Some);
         }
         if self.attempts.failures.iter().any(|(other, failed)| Arc::ptr_eq(other, query) && *failed == shortcut) {

@@ -39,7 +39,7 @@ struct Subquery {
 }
 
 fn needs_decorrelation(query: &Query) -> Error {
-    Error::at(query.at, "this subquery needs feature level 5")
+    crate::compile::edition::needs_newer_release(query.at, "this subquery")
 }
 
 impl Binder<'_> {
@@ -213,7 +213,7 @@ impl Binder<'_> {
         let mut row = vec![Value::Null; aggregate.keys.len() + 2];
         row.extend(aggregate.calls.iter().map(|call| match call.function {
             Function::Count | Function::CountDistinct | Function::ApproxCountDistinct => Value::Int(0),
-            _ if self.session.has_graph_engine() => Accumulator::new(call).result(call),
+            _ if self.session.corrections().aggregates_empty_subqueries => Accumulator::new(call).result(call),
             _ => call.empty_result.clone(),
         }));
         let eval = |expr: &Expr| match uses_column(expr, |column| column >= row.len()) {

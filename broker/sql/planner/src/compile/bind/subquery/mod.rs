@@ -141,7 +141,9 @@ impl Binder<'_> {
         exprs: &[&ast::Expr],
         cx: Context<'_>,
     ) -> Result<Relation, Error> {
-        if self.session.has_graph_engine() && exprs.iter().any(|&expr| subqueries([expr]).len() > SUBQUERIES_MAX) {
+        if self.session.corrections().checks_query_size
+            && exprs.iter().any(|&expr| subqueries([expr]).len() > SUBQUERIES_MAX)
+        {
             let message = format!("an expression has more than {SUBQUERIES_MAX} subqueries");
             return Err(Error::of(SqlState::STATEMENT_TOO_COMPLEX, query.at, message)
                 .expected("a join, or a common subquery in FROM"));
@@ -151,7 +153,7 @@ impl Binder<'_> {
             let (Some(syntax), None) = (SubqueryExpr::of(expr), input.scope.find_computed(expr)) else { continue };
             let inner = syntax.query(query)?;
             let direct = match syntax.form {
-                Form::Scalar if !self.has_batch_results() || !self.session.has_graph_engine() => {
+                Form::Scalar if !self.has_batch_results() || !self.session.corrections().decorrelates_subqueries => {
                     self.attempt(inner, Shortcut::Direct, |it| it.direct_scalar(inner, input.clone(), cx))?
                 }
                 _ => None,
@@ -173,7 +175,7 @@ impl Binder<'_> {
                     return Err(Error::at(inner.at, message).expected("the inner subqueries in FROM"));
                 }
             }
-            self.size += if self.session.has_graph_engine() { size_of(&value.expr) } else { 0 };
+            self.size += if self.session.corrections().checks_query_size { size_of(&value.expr) } else { 0 };
             input.scope.add_computed(expr, value);
             self.trace(&mut input);
         }
@@ -188,12 +190,16 @@ impl Binder<'_> {
         exprs: &[&ast::Expr],
         cx: Context<'_>,
     ) -> Result<Relation, Error> {
-        if self.session.has_graph_engine() { self.compute_subqueries(query, input, exprs, cx) } else { Ok(input) }
+        if self.session.corrections().decorrelates_subqueries {
+            self.compute_subqueries(query, input, exprs, cx)
+        } else {
+            Ok(input)
+        }
     }
 
     /// Binds a query that can refer to the rows of `outer`.
     fn bind_subquery(&mut self, query: &Arc<Query>, outer: &mut Relation, cx: Context<'_>) -> Result<Subquery, Error> {
-        self.require_level_5("this subquery", query.at)?;
+        self.session.corrections().require_extended_syntax("this subquery", query.at)?;
         *outer = self.normalize_for(outer.clone(), cx.changes)?;
         self.trace(outer);
         let enclosing = Enclosing::new(&outer.scope, query, cx);

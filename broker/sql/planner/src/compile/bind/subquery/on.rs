@@ -37,7 +37,7 @@ impl Binder<'_> {
         if nested.is_empty() {
             return self.join(sides, correlation, clause, inputs, may_filter, cx);
         }
-        self.require_level_5("a subquery in ON", clause.table.at)?;
+        self.session.corrections().require_extended_syntax("a subquery in ON", clause.table.at)?;
         let is_name = |it: &ast::Expr| matches!(it, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_));
         let has_key = plain.into_iter().filter_map(equality_operands).any(|it| it.into_iter().all(is_name));
         for operand in nested.iter().filter(|_| !has_key).filter_map(|it| equality_operands(it)).flatten() {
