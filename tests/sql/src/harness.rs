@@ -8,7 +8,8 @@ use leat_pipeline::operator::{Backend, Pipeline};
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::{Graph, Limits};
 use leat_planner::compile::{
-    Action, Catalog, Compiled, Definition, ENGINE_SETTING, MATERIALIZED_SETTING, NewRecord, ResultType, Session,
+    Action, Catalog, Compiled, Definition, ENGINE_SETTING, MATERIALIZED_SETTING, NewRecord, Resolution, ResultType,
+    Session,
 };
 use leat_planner::{optimize, sql};
 use leat_protocol::Uuid;
@@ -189,7 +190,7 @@ impl Harness {
             Action::Define { definition, .. } => {
                 self.request_topic(&definition.topic)?;
                 self.ensure_topic(&definition.topic, definition.partitions.unwrap_or(1));
-                self.catalog.put(definition);
+                self.catalog.put(stored_definition(definition));
             }
             Action::Create { plan, definition, upstream_join, .. } => {
                 if let Some(upstream_join) = upstream_join {
@@ -251,7 +252,7 @@ impl Harness {
     fn create_with_pipeline(&mut self, plan: PhysicalPlan, definition: &Definition) -> Result<(), String> {
         self.views.remove(&definition.name);
         self.start_pipeline(&definition.name, plan)?;
-        self.catalog.put(definition.clone());
+        self.catalog.put(stored_definition(definition.clone()));
         Ok(())
     }
 
@@ -333,4 +334,15 @@ fn as_stored(plan: PhysicalPlan, limits: Limits) -> Result<PhysicalPlan, String>
         return Err(format!("the stored plan differs: {stored:?}, not {graph:?}"));
     }
     Ok(stored.into())
+}
+
+/// The definition that brokers use: unless it is a view, it is read back from its stored form. A
+/// failure panics, so that no case can take it for an expected error.
+fn stored_definition(definition: Definition) -> Definition {
+    if definition.view.is_some() {
+        return definition;
+    }
+    let resolution = Resolution { definition: Some(definition), ..Resolution::default() };
+    let stored = resolution.encode().and_then(|bytes| Resolution::decode(&bytes).ok()?.definition);
+    stored.unwrap_or_else(|| panic!("the stored form changes {resolution:?}"))
 }

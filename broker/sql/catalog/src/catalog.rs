@@ -1,6 +1,6 @@
-//! The statements in the metadata, compiled from their texts in the order in which they were
-//! stored.
+//! The statements in the metadata, loaded in the order in which they were stored.
 
+mod dependencies;
 mod entry;
 mod inferred;
 
@@ -12,9 +12,10 @@ use leat_metadata::acl::Operation;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::{self, Action, Aliases, MATERIALIZED_SETTING};
 
+pub use self::dependencies::source_names;
 pub use self::entry::CatalogEntry;
 use self::entry::Observer;
-pub use self::inferred::{PRIVATE_QUALIFIER, source_names};
+pub use self::inferred::PRIVATE_QUALIFIER;
 use super::stored::{self, CompiledText};
 use super::{AuthContext, CatalogError, view_topics};
 
@@ -39,7 +40,7 @@ impl Catalog {
         Catalog { quarantined, ..Catalog::default() }
     }
 
-    /// The catalog of other statements. Those before the first difference are not compiled again,
+    /// The catalog of other statements. Those before the first difference are not loaded again,
     /// so that a script of many statements takes linear time.
     pub fn with_statements(&self, mut statements: Vec<Arc<Statement>>, observer: Observer<'_>) -> Catalog {
         statements.sort_by_key(|statement| statement.compile_order);
@@ -50,7 +51,7 @@ impl Catalog {
             is_prefix = old.is_some();
             let entry = match old {
                 Some(old) => CatalogEntry { statement, is_hidden: false, is_unused: false, ..old.clone() },
-                None => CatalogEntry::compile_isolated(statement, &catalog.definitions, &self.quarantined, observer),
+                None => CatalogEntry::load_isolated(statement, &catalog.definitions, &self.quarantined, observer),
             };
             entry.define(&mut catalog.definitions);
             catalog.entries.push(entry);
@@ -64,36 +65,20 @@ impl Catalog {
     /// that is newer than itself. Returns whether any compiles now.
     fn compile_deferred(&mut self, observer: Observer<'_>) -> bool {
         let mut has_progressed = false;
-        for entry in self.entries.iter_mut().filter(|entry| entry.is_deferred && entry.compiled.is_err()) {
-            let retried =
-                CatalogEntry::compile_isolated(entry.statement.clone(), &self.definitions, &self.quarantined, observer);
-            if retried.compiled.is_ok() {
-                *entry = CatalogEntry { is_deferred: true, ..retried };
+        for entry in self.entries.iter_mut().filter(|entry| entry.is_deferred && entry.recompiled_plan().is_err()) {
+            let retried = CatalogEntry::load_isolated(
+                stored::as_text(&entry.statement),
+                &self.definitions,
+                &self.quarantined,
+                observer,
+            );
+            if retried.recompiled_plan().is_ok() {
+                *entry = CatalogEntry { statement: entry.statement.clone(), is_deferred: true, ..retried };
                 entry.define(&mut self.definitions);
                 has_progressed = true;
             }
         }
         has_progressed
-    }
-
-    /// The catalog after one statement is replaced in place, or dropped.
-    pub fn with_change(&self, number: u64, replacement: Option<Statement>) -> Catalog {
-        let others = self.entries.iter().map(|entry| entry.statement.clone()).filter(|other| other.number != number);
-        self.with_statements(others.chain(replacement.map(Arc::new)).collect(), &|_| {})
-    }
-
-    /// The statements that need a stream, table or view, hidden or not: those that read it, also
-    /// through views, and those that insert into it.
-    pub fn dependents(&self, target: &Statement) -> Vec<&CatalogEntry> {
-        let without = self.with_change(target.number, None);
-        let is_dependent = |entry: &&CatalogEntry| {
-            let stops_compiling = || without.by_number(entry.statement.number).is_some_and(|it| it.compiled.is_err());
-            let scans_it = entry.plan.iter().flat_map(PhysicalPlan::sources).any(|source| source.name == target.name);
-            let writes_it = entry.plan.as_ref().is_some_and(|plan| plan.output().name == target.name);
-            entry.statement.number != target.number
-                && (scans_it || writes_it || (entry.compiled.is_ok() && stops_compiling()))
-        };
-        self.entries.iter().filter(is_dependent).collect()
     }
 
     /// The part of the catalog that is visible to a client, with the client's aliases.

@@ -1,6 +1,7 @@
 //! Errors in looking up and compiling stored statements.
 
 use leat_metadata::ErrorKind;
+use leat_planner::compile::ResolutionError;
 use leat_planner::sql;
 
 /// Why a name cannot be resolved or used, or a stored statement cannot be compiled.
@@ -33,6 +34,8 @@ pub enum CatalogError {
     NoDefinition,
     #[error("its stored plan cannot be read: {0}")]
     StoredPlan(String),
+    #[error("its stored definition cannot be read: {0}")]
+    StoredDefinition(#[from] ResolutionError),
     #[error("{0}")]
     PlannerCrash(String),
     #[error(transparent)]
@@ -54,7 +57,7 @@ impl CatalogError {
             }
             Self::NameInUse { .. } | Self::NameTaken { .. } => ErrorKind::AlreadyExists,
             Self::InternalTopic { .. } | Self::HiddenSources { .. } => ErrorKind::Denied,
-            Self::StoredPlan(_) | Self::PlannerCrash(_) => ErrorKind::Internal,
+            Self::StoredPlan(_) | Self::StoredDefinition(_) | Self::PlannerCrash(_) => ErrorKind::Internal,
             Self::NotAPipeline | Self::EmptyText | Self::NoJoin | Self::NoDefinition | Self::Sql(_) => {
                 ErrorKind::Invalid
             }

@@ -1,5 +1,5 @@
-//! Compiles one stored statement. A graph is read from its stored form and never replaced by a
-//! recompiled one, so that a later release's planner cannot change a running pipeline.
+//! The only place that compiles the text of a stored statement. A graph and a resolution are read from
+//! their stored forms instead, so that a later release's planner cannot change them.
 
 use std::sync::Arc;
 
@@ -79,7 +79,9 @@ impl CompiledText {
                 let mut settings = source.settings.clone();
                 settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
                 let precise = match recompile(&source.text, &settings, definitions) {
-                    Ok(Action::Define { definition, .. }) => Some(definition),
+                    Ok(Action::Define { definition: precise, .. }) if precise.columns != definition.columns => {
+                        Some(precise)
+                    }
                     _ => None,
                 };
                 return Ok(CompiledText { definition: Some(definition), precise, ..CompiledText::default() });
@@ -129,6 +131,13 @@ pub fn migration(saved: &Statement, plan: &PhysicalPlan) -> Result<Option<Migrat
 
 /// Whether two statements with the same predecessors compile alike.
 pub(crate) fn has_same_source(left: &Statement, right: &Statement) -> bool {
-    (left.number, &left.text, &left.settings, &left.plan, &left.previous_generations)
-        == (right.number, &right.text, &right.settings, &right.plan, &right.previous_generations)
+    (left.number, &left.resolution, &left.text, &left.settings, &left.plan, &left.previous_generations)
+        == (right.number, &right.resolution, &right.text, &right.settings, &right.plan, &right.previous_generations)
+}
+
+/// A copy of a statement that the catalog compiles from its text.
+pub(crate) fn as_text(statement: &Statement) -> Arc<Statement> {
+    let mut statement = statement.clone();
+    statement.resolution.clear();
+    Arc::new(statement)
 }

@@ -92,8 +92,8 @@ impl NewPipeline {
         let options =
             TopicOptions { replicas: definition.replicas, retention_ms, side_output_prefix: &plan.output().topic };
         let join = self.join_record.clone().zip(upstream_join.as_ref());
-        let pipelines = join.into_iter().chain([(self.record.clone(), plan)]).collect();
-        pipeline_topics::create_and_store(server, caller, pipelines, options).await?;
+        let statements = join.into_iter().chain([(self.record.clone(), plan)]).collect();
+        pipeline_topics::create_and_store(pipelines, caller, statements, options).await?;
         for record in self.join_record.iter().chain([&self.record]) {
             savepoint::wait_until_restored(server, &record.name).await;
         }
@@ -247,7 +247,7 @@ pub(super) async fn insert(
     out.send_notices(notices).await?;
     let retention_ms = inherited_retention_ms(server, &source);
     let options = TopicOptions { replicas: None, retention_ms, side_output_prefix: &output };
-    pipeline_topics::create_and_store(server, out.caller(), vec![(record, &plan)], options).await?;
+    pipeline_topics::create_and_store(pipelines, out.caller(), vec![(record, &plan)], options).await?;
     savepoint::wait_until_restored(server, &name).await;
     progress::wait_for_start_positions(pipelines, &name, out).await?;
     warn_if_shorter_retention(server, &source, &output, out).await?;

@@ -138,7 +138,7 @@ pub(super) fn kind_name(definition: &Definition) -> &'static str {
 
 /// `CREATE TYPE`.
 pub(super) async fn create_type(
-    server: &Server,
+    pipelines: &Pipelines,
     stored: &StoredStatement<'_>,
     name: &str,
     data_type: &LogicalType,
@@ -148,7 +148,7 @@ pub(super) async fn create_type(
     if exists {
         return out.send(Event::Done(format!("Type {name} already exists."))).await;
     }
-    settings::require_feature_level(server, leat_metadata::SQL_SEMANTICS_V2_LEVEL, "CREATE TYPE")?;
+    settings::require_feature_level(&pipelines.server, leat_metadata::SQL_SEMANTICS_V2_LEVEL, "CREATE TYPE")?;
     // Statements that use the type are stored with its SQL text, so that text must parse back to
     // the same type.
     let plain = data_type.data_type();
@@ -159,7 +159,7 @@ pub(super) async fn create_type(
         )
         .into());
     }
-    store(server, vec![StatementStored { replaces: true, ..stored.record(&type_statement_name(name)) }]).await?;
+    store(pipelines, StatementStored { replaces: true, ..stored.record(&type_statement_name(name)) }).await?;
     out.send(Event::Done(format!("Type {name} is {data_type}."))).await
 }
 

@@ -15,7 +15,7 @@ use leat_sql_catalog::topics::topics_to_delete;
 use leat_sql_runtime::{Catalog, CatalogEntry, ORPHANED_SETTING, Pipelines};
 use leat_values::SqlState;
 
-use super::stored::{StoredStatement, commit_all};
+use super::stored::{StoredStatement, store_all, to_record};
 use super::{Event, EventSender, Failure, ScriptError, boxed, connectors, pipeline_topics, schemas, topics};
 
 /// Drops a stream, a table, a view or a pipeline.
@@ -91,8 +91,7 @@ async fn remove(
         let record = StatementDropped { name: statement.name.clone(), number: statement.number };
         Record::from(Kind::StatementDropped(record))
     });
-    let successors = successors.into_iter().map(|record| Record::from(Kind::StatementStored(Box::new(record))));
-    commit_all(server, records.chain(successors).collect()).await?;
+    store_all(pipelines, records.chain(successors.into_iter().map(to_record)).collect()).await?;
     let mut unused: Vec<Uuid> = statement.topics.iter().filter_map(|topics| topics.partials).collect();
     let join_topics = join_statement.iter().filter_map(|join_statement| join_statement.topics.as_ref());
     unused.extend(join_topics.flat_map(|topics| [Some(topics.output), topics.partials]).flatten());

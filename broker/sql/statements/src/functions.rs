@@ -2,10 +2,9 @@
 
 use leat_metadata::record::{StatementDropped, StatementStored};
 use leat_metadata::{Kind, Record};
-use leat_node::server::Server;
 use leat_planner::compile::{DIALECT_SETTING, FunctionAction, UserFunction};
 use leat_sql_catalog::function_statement_name;
-use leat_sql_runtime::Catalog;
+use leat_sql_runtime::{Catalog, Pipelines};
 use serde_json::{Value as Json, json};
 
 use super::stored::{StoredStatement, commit, store};
@@ -16,12 +15,13 @@ pub(super) const COLUMNS: [&str; 7] =
     ["function", "usage", "dialect", "owner", "used by", "earlier version used by", "statement"];
 
 pub(super) async fn execute(
-    server: &Server,
+    pipelines: &Pipelines,
     catalog: &Catalog,
     stored: &StoredStatement<'_>,
     action: FunctionAction,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
+    let server = &pipelines.server;
     let outcome = match action {
         FunctionAction::Create { function, replaces } => {
             let name = function.name();
@@ -29,7 +29,7 @@ pub(super) async fn execute(
             let owner = catalog.function_statement(&function).map_or(stored.owner, |old| old.creator.as_ref());
             let stored =
                 StoredStatement { text: function.text(), settings: function.settings(), owner, ..stored.clone() };
-            store(server, vec![StatementStored { replaces, ..stored.record(&function_statement_name(&function)) }])
+            store(pipelines, StatementStored { replaces, ..stored.record(&function_statement_name(&function)) })
                 .await?;
             if let Some(users) = users(catalog, &function, |is_current| !is_current) {
                 let notice = format!(

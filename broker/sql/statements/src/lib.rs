@@ -36,6 +36,7 @@ mod reader_schemas;
 mod readers;
 mod rejections;
 mod replace;
+mod resolutions;
 mod restart;
 mod rules;
 mod running_queries;
@@ -453,6 +454,7 @@ async fn execute_statements(
             text: &text,
             settings: if action == Action::Show(Show::Variables) { &settings } else { &statement_settings },
             start_savepoint: None,
+            resolution: &[],
             flush_rows: server.config().leat_pipeline_flush_rows,
             owner: owner.as_ref(),
         };
@@ -524,9 +526,9 @@ async fn execute(
             out.send(Event::Row(row)).await
         }
         Action::DefineType { name, data_type, already_exists } => {
-            boxed(define::create_type(server, stored, &name, &data_type, already_exists, out)).await
+            boxed(define::create_type(pipelines, stored, &name, &data_type, already_exists, out)).await
         }
-        Action::Function(action) => boxed(functions::execute(server, catalog, stored, action, out)).await,
+        Action::Function(action) => boxed(functions::execute(pipelines, catalog, stored, action, out)).await,
         Action::IgnoreIndex => out.send(Event::Done("No index was created.".to_owned())).await,
         Action::DropType { name, is_missing } => boxed(define::drop_type(server, &name, is_missing, out)).await,
         Action::Assert(assert) => boxed(assert::run(pipelines, authorizer, &assert, out)).await,

@@ -13,7 +13,7 @@ use leat_planner::compile::JOINED_SUFFIX;
 use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
 use leat_protocol::{Str, Uuid};
 use leat_sql_catalog::topics::{AuxiliaryTopics, is_intermediate};
-use leat_sql_runtime::records_from;
+use leat_sql_runtime::{Pipelines, records_from};
 use leat_storage::GroupId;
 
 use super::topics::{self, new_topic, require};
@@ -133,23 +133,24 @@ pub(super) fn warnings(server: &Server, name: &str) -> Vec<String> {
 
 /// Creates the missing topics of pipelines, and commits their records with them.
 pub(super) async fn create_and_store(
-    server: &Server,
+    pipelines: &Pipelines,
     caller: &Caller,
-    pipelines: Vec<(StatementStored, &PhysicalPlan)>,
+    statements: Vec<(StatementStored, &PhysicalPlan)>,
     options: TopicOptions<'_>,
 ) -> Result<(), Failure> {
+    let server = &pipelines.server;
     let mut creator = TopicCreator { server, caller, created: Vec::new() };
     let result = async {
         let mut records = Vec::new();
-        for (record, plan) in pipelines {
+        for (record, plan) in statements {
             let added = record.added_partitions.as_ref().map_or(0, |added| added.partitions.len() as i32);
             let topics = creator.create_all(plan, added, options).await?;
             let pause = cycles::initial_pause(&server.image(), &record.name, plan).filter(|_| record.savepoint == 0);
             let record = StatementStored { pipeline: Some(topics.into()), ..record };
-            records.push(stored::with_limits(server, record)?);
+            records.push(stored::to_record(record));
             records.extend(pause);
         }
-        stored::commit_all(server, records).await
+        stored::store_all(pipelines, records).await
     };
     let result = result.await;
     if result.is_err() {

@@ -12,8 +12,8 @@ use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
 use super::create::CreateAs;
 use super::replace::{self, Continuation, conflict};
-use super::stored::{StoredStatement, commit_all, with_limits};
-use super::{EventSender, Failure, ScriptError, boxed, migration, progress, schemas};
+use super::stored::{StoredStatement, store_all, to_record};
+use super::{EventSender, Failure, ScriptError, boxed, migration, progress, resolutions, schemas};
 
 /// The pipelines that change with a statement.
 #[derive(Default)]
@@ -22,7 +22,16 @@ pub(super) struct Readers {
     generations: Vec<StatementStored>,
     /// Committed together with the replacement.
     further_records: Vec<Record>,
-    migrations: Vec<(CatalogEntry, Overrides, PhysicalPlan, Vec<String>)>,
+    migrations: Vec<ReaderMigration>,
+}
+
+/// A reader whose new plan needs other state.
+struct ReaderMigration {
+    reader: CatalogEntry,
+    settings: Overrides,
+    plan: PhysicalPlan,
+    resolution: Vec<u8>,
+    warnings: Vec<String>,
 }
 
 impl Readers {
@@ -37,10 +46,21 @@ impl Readers {
         for reader in &graphs {
             let (statement, (settings, plan)) = (&reader.statement, compile_reader(pipelines, &catalog, reader).await?);
             let stored = StoredStatement { settings: &settings, ..StoredStatement::of(server, statement) };
-            catalog = catalog.with_change(statement.number, Some(stored.replacing(statement)));
+            catalog = catalog.with_change(&stored.replacing(statement));
+            // It may be committed before a source that it follows has been migrated.
+            let resolution = resolutions::encode(&server.image(), &catalog, statement.number);
+            let stored = StoredStatement { resolution: &resolution, ..stored };
             match replace::check_compatible(reader, &plan)? {
                 Continuation::SameState => readers.generations.push(stored.generation_record(statement, &plan)?),
-                Continuation::Migration(notices) => readers.migrations.push((reader.clone(), settings, plan, notices)),
+                Continuation::Migration(warnings) => {
+                    readers.migrations.push(ReaderMigration {
+                        reader: reader.clone(),
+                        settings,
+                        plan,
+                        resolution,
+                        warnings,
+                    });
+                }
             }
         }
         Ok(readers)
@@ -63,13 +83,13 @@ impl Readers {
         let names =
             Vec::from_iter(self.generations.iter().filter(|it| it.pipeline.is_some()).map(|it| it.name.clone()));
         if !self.generations.is_empty() {
-            let records = self.generations.into_iter().map(|record| with_limits(&pipelines.server, record));
-            let records = records.chain(self.further_records.into_iter().map(Ok));
-            commit_all(&pipelines.server, records.collect::<Result<_, _>>()?).await?;
+            let records = self.generations.into_iter().map(to_record).chain(self.further_records);
+            store_all(pipelines, records.collect()).await?;
         }
         progress::wait_until_switched(pipelines, &names).await;
-        for (reader, settings, plan, warnings) in &self.migrations {
-            let stored = StoredStatement { settings, ..StoredStatement::of(&pipelines.server, &reader.statement) };
+        for ReaderMigration { reader, settings, plan, resolution, warnings } in &self.migrations {
+            let stored =
+                StoredStatement { settings, resolution, ..StoredStatement::of(&pipelines.server, &reader.statement) };
             let name = &reader.statement.name;
             match boxed(migration::run(pipelines, out.caller(), &stored, (reader, plan), None)).await {
                 Ok(delay) => notices.extend(warnings.iter().map(|warning| format!("{name}: {warning}")).chain(delay)),
@@ -106,16 +126,16 @@ async fn followers(
     new: &StoredStatement<'_>,
 ) -> Result<(Catalog, Vec<CatalogEntry>, Vec<String>), Failure> {
     let (server, name) = (&pipelines.server, &old.name);
-    let before = pipelines.catalog(&server.image());
+    let before = pipelines.catalog(&server.image()).before_change(old);
     // Readers keep their own reader schemas, so those of the replacement affect none of them.
     let (mut compared, is_reader) = (new.replacing(old), |name: &str| name.starts_with(compile::READER_SETTING_PREFIX));
     compared.settings.retain(|name, _| !is_reader(name));
     compared.settings.extend(old.settings.clone().into_iter().filter(|(name, _)| is_reader(name)));
-    let after = before.with_change(old.number, Some(compared));
+    let after = before.with_change(&compared);
     if let Some(Err(error)) = after.by_number(old.number).map(CatalogEntry::recompiled_plan) {
         return Err(conflict(format!("{name} would depend on itself, or on a newer statement: {error}")));
     }
-    let [old_definition, new_definition] = [&*before, &after].map(|it| it.definitions.get(name));
+    let [old_definition, new_definition] = [&before, &after].map(|it| it.definitions.get(name));
     let has_level = server.image().level() >= INTEGRITY_LEVEL;
     let gains_columns = has_level && old_definition.zip(new_definition).is_some_and(only_gains_columns);
     let (mut graphs, mut notices) =
@@ -161,7 +181,7 @@ async fn followers(
             }
         }
     }
-    let after = if graphs.is_empty() { after } else { before.with_change(old.number, Some(new.replacing(old))) };
+    let after = if graphs.is_empty() { after } else { before.with_change(&new.replacing(old)) };
     Ok((after, graphs, notices))
 }
 

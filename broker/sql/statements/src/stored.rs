@@ -11,6 +11,7 @@ use leat_plan::PhysicalPlan;
 use leat_plan::graph::Limits;
 use leat_planner::compile::{CONVERTED_ENGINE, ENGINE_SETTING, JOIN_ORDER_SETTING, LINEAR_ENGINE};
 use leat_planner::optimize;
+use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::budget::max_message_bytes;
 
 use super::Failure;
@@ -24,6 +25,8 @@ pub(super) struct StoredStatement<'a> {
     pub(super) start_savepoint: Option<Arc<Savepoint>>,
     pub(super) flush_rows: u64,
     pub(super) owner: Option<&'a acl::Caller>,
+    /// Is set only if it was compiled over sources that are not stored yet.
+    pub(super) resolution: &'a [u8],
 }
 
 impl<'a> StoredStatement<'a> {
@@ -33,6 +36,7 @@ impl<'a> StoredStatement<'a> {
             text: &statement.text,
             settings: &statement.settings,
             start_savepoint: None,
+            resolution: &[],
             flush_rows: server.config().leat_pipeline_flush_rows,
             owner: statement.creator.as_ref(),
         }
@@ -44,6 +48,7 @@ impl<'a> StoredStatement<'a> {
             name: name.to_owned(),
             text: self.text.to_owned(),
             settings: self.settings.iter().map(|(key, value)| ConfigEntry::set(key, value)).collect(),
+            resolution: self.resolution.to_vec().into(),
             created_ms: now_ms(),
             savepoint: self.start_savepoint.as_ref().map_or(0, |savepoint| savepoint.number),
             lineage: self.start_savepoint.as_ref().map_or_else(Vec::new, |savepoint| savepoint.lineage()),
@@ -91,15 +96,25 @@ impl<'a> StoredStatement<'a> {
     }
 }
 
-/// Commits statements together.
-pub(super) async fn store(server: &Server, records: Vec<StatementStored>) -> Result<(), Failure> {
-    commit_all(server, records.into_iter().map(|record| with_limits(server, record)).collect::<Result<_, _>>()?).await
+/// Commits a statement whose topics exist.
+pub(super) async fn store(pipelines: &Pipelines, record: StatementStored) -> Result<(), Failure> {
+    store_all(pipelines, vec![to_record(record)]).await
 }
 
-/// The metadata record of a statement whose topics exist.
-pub(super) fn with_limits(server: &Server, mut record: StatementStored) -> Result<Record, Failure> {
-    set_limits(server, &mut record).map_err(|error| Failure::new(ErrorKind::Invalid, error.to_string()))?;
-    Ok(Kind::StatementStored(Box::new(record)).into())
+pub(super) fn to_record(statement: StatementStored) -> Record {
+    Kind::StatementStored(Box::new(statement)).into()
+}
+
+/// Commits statements together with other records. Each gets its limits and its resolution.
+pub(super) async fn store_all(pipelines: &Pipelines, mut records: Vec<Record>) -> Result<(), Failure> {
+    for record in &mut records {
+        if let Some(Kind::StatementStored(statement)) = &mut record.kind {
+            set_limits(&pipelines.server, statement)
+                .map_err(|error| Failure::new(ErrorKind::Invalid, error.to_string()))?;
+        }
+    }
+    super::resolutions::attach(pipelines, &mut records);
+    commit_all(&pipelines.server, records).await
 }
 
 /// Gives a new graph, or its next generation, the limits of this broker and of its output topic.
@@ -165,7 +180,14 @@ mod tests {
         let linear = plan(&settings);
         settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
         assert!(plan(&settings).graph().is_some());
-        let stored = StoredStatement { text, settings: &settings, start_savepoint: None, flush_rows: 1, owner: None };
+        let stored = StoredStatement {
+            text,
+            settings: &settings,
+            start_savepoint: None,
+            resolution: &[],
+            flush_rows: 1,
+            owner: None,
+        };
         let record = stored.pipeline_record("t", &linear).expect("a record");
         let restored: Overrides = record.settings.into_iter().filter_map(|it| Some((it.key, it.value?))).collect();
         assert_eq!(plan(&restored), linear);

@@ -2,26 +2,13 @@
 //! only while a statement names it. Its record stays until the name is needed, because a savepoint
 //! may depend on it, and because scripts drop the stream after its readers.
 
-use leat_metadata::Statement;
-use leat_planner::compile::{Aliases, Definition, types_of};
-use leat_planner::sql::{self, Identifier};
+use leat_planner::compile::Definition;
 
 use super::{Catalog, CatalogEntry, INFERRED_SETTING};
 use crate::CatalogError;
 
 /// Followed by a number, qualifies a further stream of one topic: `orders@inferred.2`.
 pub const PRIVATE_QUALIFIER: &str = "inferred.";
-
-/// The names that a stored statement reads or inserts into, with its aliases resolved.
-pub fn source_names(statement: &Statement) -> Vec<Identifier> {
-    let parsed = sql::parse_with(&statement.text, &types_of(&statement.settings)).unwrap_or_default();
-    let aliases = Aliases::from_settings(&statement.settings);
-    let resolve = |name: &Identifier| match aliases.resolve(name) {
-        Some(text) => Identifier { text, quoted: true, ..name.clone() },
-        None => name.clone(),
-    };
-    parsed.iter().flat_map(|it| it.kind.source_names()).map(resolve).collect()
-}
 
 impl CatalogEntry {
     /// Whether it is a stream that nobody has declared.
@@ -40,8 +27,8 @@ impl Catalog {
     /// Whether any statement may read or insert into a definition.
     pub fn is_named(&self, name: &str) -> bool {
         self.entries.iter().any(|entry| {
-            matches!(entry.compiled, Err(CatalogError::PlannerCrash(_)))
-                || entry.source_names.iter().any(|it| it.matches(name))
+            matches!(entry.recompiled_plan(), Err(CatalogError::PlannerCrash(_) | CatalogError::StoredDefinition(_)))
+                || entry.resolution.dependencies.contains(name)
         })
     }
 

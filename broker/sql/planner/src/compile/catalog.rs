@@ -10,11 +10,12 @@ use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;
 use leat_values::postgres::PgType;
 use leat_values::value::Type;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The SQL dialect whose rules a statement follows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Dialect {
     /// ksqlDB.
     Ksql,
@@ -55,7 +56,7 @@ impl Dialect {
 }
 
 /// Whether a definition is a stream or a table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SourceKind {
     /// Every record is a row.
     Stream,
@@ -64,7 +65,7 @@ pub enum SourceKind {
 }
 
 /// Where reading of a source stops.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Bound {
     /// Unbounded.
     None,
@@ -81,8 +82,8 @@ pub fn is_hidden_column(name: &str) -> bool {
     name.get(..HIDDEN_KEY_PREFIX.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(HIDDEN_KEY_PREFIX))
 }
 
-/// A stream or table: a topic with columns.
-#[derive(Debug, Clone, PartialEq)]
+/// A stream or table: a topic with columns. It is stored as part of a [`Resolution`](super::Resolution).
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Definition {
     /// Its name, as written, or qualified by its owner.
     pub name: String,
@@ -160,6 +161,7 @@ pub struct Definition {
     /// What its declaration demands of values beyond their types.
     pub constraints: Vec<super::Constraint>,
     /// The query of a view. Statements of rules version 3 inline it instead of reading the topic.
+    #[serde(skip)]
     pub view: Option<Arc<View>>,
 }
 
@@ -314,7 +316,7 @@ impl Definition {
 }
 
 /// A column of a definition.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DefinitionColumn {
     /// Its name, as written.
     pub name: String,
@@ -328,6 +330,7 @@ pub struct DefinitionColumn {
     /// `origin`.
     pub computed: Option<Expr>,
     /// Expressions see its bytes as strings. Only in the copy that one statement is compiled with.
+    #[serde(skip)]
     pub is_read_as_text: bool,
     /// `json`, `real` or `varchar`, with its length, if the column or its elements were declared as that.
     pub pg_type: Option<(PgType, Option<i64>)>,

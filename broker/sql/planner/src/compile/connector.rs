@@ -4,6 +4,7 @@
 use leat_plan::ColumnOrigin;
 use leat_values::SqlState;
 use leat_values::logical::LogicalType;
+use serde::{Deserialize, Serialize};
 use sqlparser::tokenizer::Location;
 
 use super::insert::resolve_source;
@@ -13,8 +14,10 @@ use super::{Action, Catalog, Definition, Dialect, Session};
 use crate::sql::{self, ConnectorStatement, Define, Error, Setting, StatementKind};
 
 /// A value of `'connector'` that has a driver.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum ConnectorKind {
+    #[serde(rename = "postgres-cdc")]
     PostgresCdc,
     RabbitMq,
     Jdbc,
@@ -81,7 +84,7 @@ impl ConnectorKind {
 }
 
 /// What moves the records of a table's topic from or to another system.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectorDefinition {
     pub kind: ConnectorKind,
     /// The name after `USING CONNECTION`.

@@ -9,12 +9,13 @@ use leat_values::expr::Expr;
 use leat_values::expr::function::CHECK_NOT_NULL;
 use leat_values::logical::LogicalType;
 use leat_values::value::Value;
+use serde::{Deserialize, Serialize};
 use sqlparser::tokenizer::Location;
 
 const REMEDY: &str = "dialect='postgresql' enforces NOT NULL and types such as SMALLINT.";
 
 /// What the declaration of a column demands beyond its type.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constraint {
     pub(super) column: usize,
     /// If not, the constraint is its logical type.

@@ -1,7 +1,6 @@
 //! Compiles statements to actions: resolves names, checks types, and prunes unused columns.
 //!
-//! The result depends only on the statement, the catalog and the session's settings, so a
-//! pipeline's statement is stored as SQL and recompiled when it is loaded.
+//! The result depends only on the statement, the catalog and the session's settings.
 
 mod aggregate;
 mod aliases;
@@ -39,6 +38,7 @@ mod postgresql;
 mod pull;
 mod quantifier;
 mod query;
+mod resolution;
 mod result_encoder;
 mod result_type;
 mod row_comparison;
@@ -81,6 +81,7 @@ pub use legacy::{IncompatiblePlan, check_compatible, check_state_compatible, ver
 pub use logical::{RELEASED_TYPES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
 pub use operators_table::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, operator_rows};
 pub use parameters::infer_parameters;
+pub use resolution::{Resolution, ResolutionError};
 pub use result_encoder::ResultEncoder;
 pub use result_type::ResultType;
 pub use rule_table::{BareDecimal, ColumnNames, RuleTable};

@@ -52,7 +52,7 @@ pub(crate) async fn create(
         boxed(replace(pipelines, &stored, &definition, connector, &table, out)).await?;
     } else {
         connector.details = table.details.to_vec();
-        boxed(topics::create_and_store(server, out.caller(), &definition, stored.record(name), connector)).await?;
+        boxed(topics::create_and_store(pipelines, out.caller(), &definition, stored.record(name), connector)).await?;
     }
     control::report_start(pipelines, name, warnings, out).await?;
     let verb = if declared.connector_kind().is_some_and(ConnectorKind::is_source) { "writes" } else { "reads" };
@@ -136,7 +136,7 @@ pub(super) async fn alter(
     let record =
         StoredStatement { text: &text, owner: owner.as_ref(), ..StoredStatement::of(server, old) }.record(name);
     let connector = Some(Box::new(connector));
-    store(server, vec![StatementStored { replaces: true, keeps_state: true, connector, ..record }]).await?;
+    store(pipelines, StatementStored { replaces: true, keeps_state: true, connector, ..record }).await?;
     control::report_start(pipelines, name, warnings, out).await?;
     out.send(Event::Done(format!("Table {name} is altered."))).await
 }

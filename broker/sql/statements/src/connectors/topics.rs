@@ -5,8 +5,8 @@ use leat_admin::Caller;
 use leat_admin::topics::NewTopic;
 use leat_metadata::record::{StatementStored, TopicRole};
 use leat_metadata::{Connector, ErrorKind, Image};
-use leat_node::server::Server;
 use leat_planner::compile::{ConnectorKind, Definition};
+use leat_sql_runtime::Pipelines;
 use leat_values::SqlState;
 
 use crate::topics::{self, new_topic};
@@ -32,12 +32,13 @@ pub(super) fn check_unused(image: &Image, table: &Definition) -> Result<(), Fail
 
 /// Creates the topics, and commits the statement with its connector.
 pub(super) async fn create_and_store(
-    server: &Server,
+    pipelines: &Pipelines,
     caller: &Caller,
     table: &Definition,
     record: StatementStored,
     mut connector: Connector,
 ) -> Result<(), Failure> {
+    let server = &pipelines.server;
     let ([name, rejected], record_bytes) = (names(table), RECORD_BYTES_MAX.to_string());
     let is_complete_copy = table.connector_kind() == Some(ConnectorKind::PostgresCdc);
     let retention_ms = table.retention_ms.or(is_complete_copy.then_some(-1)).map(|ms| ms.to_string());
@@ -57,7 +58,7 @@ pub(super) async fn create_and_store(
             *id = topics::create_dedicated(server, caller, request).await?.as_bytes().to_vec();
             created.push(request.name.to_owned());
         }
-        stored::store(server, vec![StatementStored { connector: Some(Box::new(connector)), ..record }]).await
+        stored::store(pipelines, StatementStored { connector: Some(Box::new(connector)), ..record }).await
     };
     let result = result.await;
     if result.is_err() {

@@ -225,13 +225,14 @@ impl InferredStream {
             text: &self.text,
             settings: &settings,
             start_savepoint: None,
+            resolution: &[],
             flush_rows: cx.server().config().leat_pipeline_flush_rows,
             owner: owner.as_ref(),
         };
         // In one commit, because a concurrent statement may be about to use the removed stream.
         let mut records = stored_streams::removals(cx.pipelines, |other| other == name);
-        records.push(stored::with_limits(server, stored.record(name))?);
-        match stored::commit_all(server, records).await {
+        records.push(stored::to_record(stored.record(name)));
+        match stored::store_all(cx.pipelines, records).await {
             // The statement is compiled again, with the stream that a concurrent one has stored.
             Err(failure) if failure.kind() == ErrorKind::AlreadyExists => return Ok(name.clone()),
             stored => stored?,

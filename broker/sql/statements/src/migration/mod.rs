@@ -99,7 +99,7 @@ async fn replace(
         let start_savepoint = Some(savepoint::stop(server, caller, statement, &savepoint_name).await?);
         let record = StoredStatement { start_savepoint, ..stored.clone() }.pipeline_record(name, plan)?;
         let record = StatementStored { replaces: true, added_partitions, ..record };
-        pipeline_topics::create_and_store(server, caller, vec![(record, plan)], options).await
+        pipeline_topics::create_and_store(pipelines, caller, vec![(record, plan)], options).await
     });
     let mut replaced = replaced.await;
     let replaced_after_ms = started_at.elapsed().as_millis();

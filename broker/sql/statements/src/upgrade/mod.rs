@@ -155,8 +155,8 @@ fn compile(catalog: &Catalog, name: &str, text: &str, settings: &Overrides) -> R
 /// Checks that the plans of downstream pipelines do not change, because each replica would apply
 /// the change at a different log position.
 fn check_readers_unchanged(pipelines: &Pipelines, old: &Statement, new: &StoredStatement<'_>) -> Result<(), Failure> {
-    let before = pipelines.catalog(&pipelines.server.image());
-    let after = before.with_change(old.number, Some(new.replacing(old)));
+    let before = pipelines.catalog(&pipelines.server.image()).before_change(old);
+    let after = before.with_change(&new.replacing(old));
     let Some(&(reader, _)) = readers::affected(&before, &after, old).first() else { return Ok(()) };
     let (reader, name) = (&reader.statement.name, &old.name);
     let message =

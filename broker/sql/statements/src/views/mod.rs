@@ -228,8 +228,8 @@ pub(super) fn starts_at_latest(pipelines: &Pipelines, name: &str) -> bool {
     progress::starts_at_latest(&create_as.plan)
 }
 
-/// Starts the thread that creates the pipelines of views for Kafka clients, and finishes
-/// interrupted migrations. It exits when the broker stops.
+/// Starts the thread that creates the pipelines of views for Kafka clients, finishes interrupted
+/// migrations, and imports older statements. It exits when the broker stops.
 pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let (requests, mut stop) = (pipelines.server.view_requests.take_receiver(), pipelines.server.stopping.subscribe());
@@ -241,6 +241,7 @@ pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
                 () = completeness::track(&pipelines) => {}
                 () = migration::recover(&pipelines) => {}
                 () = unused_topics::delete_periodically(&pipelines) => {}
+                () = crate::resolutions::import(&pipelines) => {}
                 () = recover(&pipelines) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }

@@ -21,6 +21,7 @@ use leat_values::expr::function::CONFORM;
 use leat_values::expr::{CallContext, Expr};
 use leat_values::logical::LogicalType;
 use leat_values::value::Type;
+use serde::{Deserialize, Serialize};
 
 use super::scope::TypedExpr;
 use super::session::{DialectRules, Session};
@@ -35,7 +36,7 @@ pub const TYPE_ORIGIN_SETTING: &str = "inferred.types";
 pub const RELEASED_TYPES_SETTING: &str = "released.types";
 
 /// Where the types of a stream's columns come from. The output of a pipeline inherits it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TypeOrigin {
     /// The text of a statement, or sampled values.
     Statement,
