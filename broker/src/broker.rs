@@ -12,6 +12,7 @@ mod metadata;
 mod sizing;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod users;
 
 use std::net::SocketAddr;
@@ -116,6 +117,7 @@ impl Broker {
         // Before any port opens: a broker can wait for its cluster indefinitely.
         let exposures = exposure::assess(&config, None);
         exposures.iter().for_each(exposure::Exposure::log);
+        upgrade::check_peers(&env, &directory, &config)?;
         let (sockets, advertised) = listeners::bind(&config)?;
         let addresses: Vec<SocketAddr> = sockets.iter().map(|bound| bound.address).collect();
         if addresses.is_empty() {
@@ -495,14 +497,10 @@ impl Broker {
         if peer_address.is_some() {
             self.advertised.iter().for_each(AdvertisedListener::warn_if_hostname_fallback);
         }
-        // Every release looks listeners up by name, so registering several needs no feature level.
         let listeners = self.advertised.iter().filter_map(|advertised| advertised.endpoint.clone()).collect();
         let rack = config.broker_rack.clone();
         let image = self.server.image();
-        let mut tags = config.with_dynamic([], []).leat_broker_tags;
-        if (1..leat_metadata::INTEGRITY_LEVEL).contains(&image.level()) && !std::mem::take(&mut tags).is_empty() {
-            tracing::warn!("leat.broker.tags needs feature level 5: restart this broker after `leat cluster upgrade`");
-        }
+        let tags = config.with_dynamic([], []).leat_broker_tags;
         let record = BrokerRegistered {
             node_id: self.server.node_id,
             listeners,

@@ -18,12 +18,14 @@ const REPAIR_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const FAILURE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Broker {
+    /// Returns once the image is current, and either new or at a level at which this release serves.
     pub(super) fn load_metadata(&self) -> Result<(), Error> {
         self.open_metadata()?;
         // Twice: the cluster may be out of reach for long, and a new broker has no metadata before.
         self.check_access_control()?;
         self.catch_up()?;
-        self.check_access_control()
+        self.check_access_control()?;
+        self.upgrade()
     }
 
     fn open_metadata(&self) -> Result<(), Error> {

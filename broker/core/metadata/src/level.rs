@@ -4,6 +4,8 @@
 //! cluster starts at the newest level of the first broker that registers. An operator can raise the
 //! level once every broker supports the higher one. It cannot be lowered, since logs may have
 //! entries that need it.
+//!
+//! A broker serves only from [`SERVING_LEVEL_MIN`], so only the replay of records checks lower levels.
 
 use std::fmt;
 
@@ -14,10 +16,14 @@ use super::record::FeatureSet;
 /// The name of Leat's feature level in Kafka's feature APIs.
 pub const LEAT_FEATURE_NAME: &str = "leat.version";
 
-/// The levels that this release supports. Add a level when brokers start to send messages or write
+/// The levels whose data this release opens. Add a level when brokers start to send messages or write
 /// log entries that the previous release would misinterpret. They must not do so before the cluster
-/// is at that level. The oldest level is dropped together with the releases that need it.
+/// is at that level.
 pub const SUPPORTED_LEVELS: Levels = Levels { min_level: 1, max_level: 6 };
+
+/// The lowest level at which this release serves: the previous release's newest. A starting broker
+/// raises a lower one with [`Image::plan_upgrade`].
+pub const SERVING_LEVEL_MIN: u32 = 5;
 
 /// The level from which broker configurations may contain Kafka keys that have no effect in Leat.
 /// Releases that support only level 1 reject every change to a configuration that contains one.
@@ -138,6 +144,12 @@ pub enum LevelError {
          brokers of one release"
     )]
     Disjoint { node_id: i32, levels: Levels, other_id: i32, other: Levels },
+    #[error(
+        "node {node_id} runs an older release, and a rolling upgrade needs Leat 0.4 at feature level \
+         {SERVING_LEVEL_MIN}: either stop all brokers and start them with the new release, which cannot be undone, \
+         or first run 0.4 on all of them and then `leat cluster upgrade --execute`"
+    )]
+    OlderPeer { node_id: i32 },
 }
 
 impl Levels {
@@ -149,7 +161,7 @@ impl Levels {
         }
     }
 
-    fn contains(self, level: u32) -> bool {
+    pub(super) fn contains(self, level: u32) -> bool {
         (self.min_level..=self.max_level).contains(&level)
     }
 
@@ -160,6 +172,16 @@ impl Levels {
             return Ok(());
         }
         Err(LevelError::Unsupported { node_id, levels: self, level })
+    }
+
+    /// Fails if a peer of an older release would serve below [`SERVING_LEVEL_MIN`]. A node with these
+    /// levels could not serve beside it, and must not raise the level under it.
+    pub fn check_rolling_upgrade(self, peer: Levels, peer_id: i32, level: u32) -> Result<(), LevelError> {
+        let peer_level = if level == 0 { peer.max_level } else { level };
+        if peer.max_level < self.max_level && peer_level < SERVING_LEVEL_MIN {
+            return Err(LevelError::OlderPeer { node_id: peer_id });
+        }
+        Ok(())
     }
 
     /// Fails if two nodes support no common level, and so cannot bootstrap a cluster together.

@@ -22,6 +22,7 @@
 //! acl         ACLs and their evaluation
 //! quota       client quotas
 //! level       feature levels: the messages and formats that every broker supports
+//! upgrade     raises the level of an older cluster, so that it can serve
 //! survivor    one broker continues after all others are lost
 //! recovery    forced recovery of a partition that has lost its majority
 //! restore     the image of a restored cluster; topics that are being restored
@@ -69,6 +70,7 @@ mod tiered;
 mod token;
 mod topic;
 pub mod topics;
+mod upgrade;
 mod users;
 mod voters;
 
@@ -82,7 +84,7 @@ pub use level::{
     ACLS_AND_QUOTAS_LEVEL, BACKUP_LEVEL, BUMPED_MARKERS_LEVEL, CLUSTER_OPERATIONS_LEVEL, CONSUMER_AND_LOGIN_KEYS_LEVEL,
     FORCED_RECOVERY_LEVEL, GROUP_PROTOCOLS_LEVEL, IGNORED_KEYS_LEVEL, INTEGRITY_LEVEL, JOURNAL_LEVEL,
     LEAT_FEATURE_NAME, METADATA_READ_INDEX_LEVEL, OWNERSHIP_LEVEL, QUALIFIED_NAMES_LEVEL, RESOLUTIONS_LEVEL,
-    SCHEMA_REGISTRY_LEVEL, SHARE_PARTITION_COUNTS_LEVEL, SQL_REVISION_LEVEL, SQL_SEMANTICS_V2_LEVEL,
+    SCHEMA_REGISTRY_LEVEL, SERVING_LEVEL_MIN, SHARE_PARTITION_COUNTS_LEVEL, SQL_REVISION_LEVEL, SQL_SEMANTICS_V2_LEVEL,
     SQL_SEMANTICS_V3_LEVEL, SUPPORTED_LEVELS, TIERED_STORAGE_LEVEL, TOPIC_RESTORE_LEVEL,
 };
 pub use level::{LevelError, Levels};

@@ -367,23 +367,6 @@ fn a_record_that_is_committed_again_does_not_undo_a_later_change() {
 }
 
 #[test]
-fn the_rejection_of_a_duplicate_is_told_from_that_of_a_conflict() {
-    let registered = |node_id| Kind::BrokerRegistered(BrokerRegistered { node_id, ..Default::default() }).into();
-    let unregistered = Kind::BrokerUnregistered(BrokerUnregistered { node_id: 5, ..Default::default() }).into();
-    let mut image = applied(&[registered(0), registered(5), created("a", 7, 2)]);
-    image.apply(&added(7, 2, 1)).expect("a third partition");
-    for conflicting in [added(7, 2, 2), added(8, 2, 1), created("a", 9, 2)] {
-        let error = image.apply(&conflicting).expect_err("a conflict");
-        assert!(!conflicting.is_rejected_as_duplicate(&error), "{error}");
-    }
-    for record in [added(7, 3, 2), unregistered, deleted(7)] {
-        image.apply(&record).expect("a change");
-        let error = image.apply(&record).expect_err("a duplicate");
-        assert!(record.is_rejected_as_duplicate(&error), "{error}");
-    }
-}
-
-#[test]
 fn joining_brokers_become_voters_only_if_the_voter_count_stays_odd() {
     let joined = |node_id: i32| -> Record {
         let initial_voters = vec![MetadataReplica { node_id: 1, replica_id: 1 }];

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use leat_metadata::record::{BrokerJoined, MetadataReplica};
-use leat_metadata::{ApiError, Batch, INTEGRITY_LEVEL, Image, Kind, Outcome, Outcomes, ProducerIds, Proposer, Record};
+use leat_metadata::{
+    ApiError, Batch, Image, Kind, Outcome, Outcomes, ProducerIds, Proposer, Record, SERVING_LEVEL_MIN,
+};
 use leat_protocol::records::{BatchHeader, Builder, Compression};
 use leat_protocol::{ErrorCode, Uuid};
 use leat_replica::{Acks, ProposalOutcome};
@@ -27,14 +29,6 @@ pub(super) const LEADER_RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Backoff at startup after a whole round of attempts has failed.
 const CATCH_UP_BACKOFF: Duration = Duration::from_millis(200);
-
-/// The metadata leader's response to a request.
-struct LeaderResponse {
-    /// The index of the entry to wait for.
-    index: u64,
-    /// Whether an earlier attempt was sent to a leader, which may have committed it.
-    was_resent: bool,
-}
 
 impl Server {
     /// Commits a plan's records and only logs a failure. The outcomes are visible only in the
@@ -67,20 +61,12 @@ impl Server {
     }
 
     async fn commit(&self, proposer: &mut Proposer, mut records: Vec<Record>) -> Result<Outcomes, ApiError> {
-        let has_ids = self.image().level() >= INTEGRITY_LEVEL;
         for record in &mut records {
-            record.proposal = has_ids.then(|| proposer.next_id(self.node_id));
+            record.proposal.get_or_insert_with(|| proposer.next_id(self.node_id));
         }
         let batch = Batch::from(records);
-        let LeaderResponse { index, was_resent } =
-            self.unless_fenced(self.call_metadata_leader(&peers::commit_request(batch.encode()))).await??;
-        let mut outcomes = self.unless_fenced(self.outcomes(index)).await?.ok_or_else(not_committed)?;
-        for (record, outcome) in batch.records.iter().zip(&mut outcomes) {
-            if was_resent && !has_ids && outcome.as_ref().is_err_and(|error| record.is_rejected_as_duplicate(error)) {
-                *outcome = Ok(Outcome::Done);
-            }
-        }
-        Ok(outcomes)
+        let index = self.unless_fenced(self.call_metadata_leader(&peers::commit_request(batch.encode()))).await??;
+        self.unless_fenced(self.outcomes(index)).await?.ok_or_else(not_committed)
     }
 
     /// Allocates a unique producer id from this broker's block, requesting a new block from the
@@ -115,8 +101,7 @@ impl Server {
     /// Waits until the image includes everything that the cluster has committed so far. Fails if
     /// the metadata has no leader.
     pub async fn refresh_image(&self) -> Result<(), ApiError> {
-        let index =
-            self.unless_fenced(self.call_metadata_leader(&PeerRequest::CommitIndex(CommitIndex {}))).await??.index;
+        let index = self.unless_fenced(self.call_metadata_leader(&PeerRequest::CommitIndex(CommitIndex {}))).await??;
         self.unless_fenced(self.wait_until_applied(index)).await
     }
 
@@ -151,10 +136,9 @@ impl Server {
 
     /// Sends a request to the metadata leader, which may be this node, waiting for one to be
     /// elected if necessary. Lost requests are retried; a record that was already committed has no
-    /// effect the second time.
-    async fn call_metadata_leader(&self, request: &PeerRequest) -> Result<LeaderResponse, ApiError> {
+    /// effect the second time. Returns the index of the entry to wait for.
+    async fn call_metadata_leader(&self, request: &PeerRequest) -> Result<u64, ApiError> {
         let deadline = Instant::now() + LEADER_TIMEOUT;
-        let mut was_resent = false;
         loop {
             let leader = self.metadata.leader().0;
             let result = match leader {
@@ -166,10 +150,9 @@ impl Server {
                 Err(ApiError { code: ErrorCode::NOT_CONTROLLER, .. })
                     if self.peers.is_clustered() && Instant::now() < deadline && !*self.stopping.borrow() =>
                 {
-                    was_resent |= leader != NO_LEADER;
                     tokio::time::sleep(LEADER_RETRY_BACKOFF).await;
                 }
-                result => return result.map(|index| LeaderResponse { index, was_resent }),
+                result => return result,
             }
         }
     }
@@ -231,6 +214,10 @@ impl Server {
     /// Adds a new node to the cluster, or lets a known one rejoin with a different data directory;
     /// see [`PeerRequest::Join`].
     pub async fn handle_join(&self, join: &Join) -> Result<PeerResponse, ApiError> {
+        // A broker whose levels are still unknown would prevent this level from being set.
+        if self.image().level() < SERVING_LEVEL_MIN {
+            return Err(not_committed());
+        }
         let Join { node_id, directory_id, address } = join.clone();
         let record = BrokerJoined { node_id, directory_id, peer: address, initial_voters: self.initial_voters() };
         let invalid_request = |reason: String| ApiError::new(ErrorCode::INVALID_REQUEST, reason);

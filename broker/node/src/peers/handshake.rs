@@ -97,7 +97,8 @@ impl LocalNode {
         let level = peer_level.max(self.cluster_level.load(Ordering::Relaxed));
         levels.check(node_id, level)?;
         self.supported_levels.check(self.node_id, level)?;
-        self.supported_levels.check_common(self.node_id, levels, node_id)
+        self.supported_levels.check_common(self.node_id, levels, node_id)?;
+        self.supported_levels.check_rolling_upgrade(levels, node_id, level)
     }
 }
 
@@ -191,16 +192,16 @@ pub(super) async fn client_handshake(
     if !hello_response.rejection.is_empty() {
         return Err(permission_denied(hello_response.rejection));
     }
-    let levels = Levels { min_level: hello_response.min_feature_level, max_level: hello_response.max_feature_level };
-    local
-        .check_levels(hello_response.node_id, levels, hello_response.cluster_feature_level)
-        .map_err(|error| permission_denied(error.to_string()))?;
     if !verify_proof(&local.secret, Side::Server, &hello, &hello_response, &hello_response.proof) {
         return Err(permission_denied(format!(
             "node {} does not know the cluster's secret (leat.peer.secret)",
             hello_response.node_id
         )));
     }
+    let levels = Levels { min_level: hello_response.min_feature_level, max_level: hello_response.max_feature_level };
+    local
+        .check_levels(hello_response.node_id, levels, hello_response.cluster_feature_level)
+        .map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error))?;
     local.incarnation_tracker.check(local.node_id, hello_response.node_id, &hello_response.seen_incarnations)?;
     let proof = Proof { proof: compute_proof(&local.secret, Side::Client, &hello, &hello_response) };
     FrameBuffer::message(&proof).write(&mut writer).await?;
@@ -457,7 +458,7 @@ mod tests {
         // A rolling upgrade, in both directions. A node that was down learns the level from its
         // peer.
         for (one, other) in
-            [((1, 1, 1), (1, 2, 1)), ((1, 2, 2), (2, 3, 2)), ((1, 2, 1), (2, 3, 2)), ((1, 1, 0), (1, 2, 0))]
+            [((1, 5, 5), (1, 6, 5)), ((1, 5, 5), (1, 6, 3)), ((1, 6, 5), (6, 7, 6)), ((1, 5, 0), (1, 6, 0))]
         {
             let [one, other] = [(2, one), (1, other)]
                 .map(|(id, (min_level, max_level, level))| with_levels(id, min_level, max_level, level));
@@ -481,6 +482,8 @@ mod tests {
                 "node 1 supports feature levels 1 to 1, the cluster is at 2: start a newer",
             ),
             (with_levels(2, 1, 1, 0), with_levels(1, 2, 3, 0), "bootstrap a cluster with brokers of one release"),
+            (with_levels(2, 1, 5, 4), with_levels(1, 1, 6, 4), "node 2 runs an older release"),
+            (with_levels(2, 1, 4, 0), with_levels(1, 1, 6, 0), "node 2 runs an older release"),
         ];
         for (client, server, reason) in cases {
             for purpose in [Purpose::Query, Purpose::Control] {

@@ -28,19 +28,21 @@ pub struct PeerListener {
 }
 
 impl PeerListener {
-    pub fn bind(config: &Config) -> Result<PeerListener, Error> {
-        let incarnation = Uuid::new_v4().as_u64_pair().0;
+    pub(super) fn unbound(config: &Config) -> Result<PeerListener, Error> {
         let encryption = Encryption::new(InterBrokerTls::from_config(config)?);
-        let Some(listen) = &config.leat_peer_listen else {
-            return Ok(PeerListener { socket: None, address: None, incarnation, encryption });
-        };
+        Ok(PeerListener { socket: None, address: None, incarnation: Uuid::new_v4().as_u64_pair().0, encryption })
+    }
+
+    pub fn bind(config: &Config) -> Result<PeerListener, Error> {
+        let unbound = PeerListener::unbound(config)?;
+        let Some(listen) = &config.leat_peer_listen else { return Ok(unbound) };
         let bound = BoundListener::bind(listen.bind_host(), listen.port, config.socket_listen_backlog_size)
             .map_err(|source| Error::ListenToPeers { address: listen.to_string(), source })?;
         let mut advertised = config.peer_address().unwrap_or_else(|| listen.clone());
         if advertised.port == 0 {
             advertised.port = bound.address.port();
         }
-        Ok(PeerListener { socket: Some(bound.socket), address: Some(advertised.to_string()), incarnation, encryption })
+        Ok(PeerListener { socket: Some(bound.socket), address: Some(advertised.to_string()), ..unbound })
     }
 
     /// Blocks until the cluster is known, and meanwhile sends what it waits for to `wait_reason`.
@@ -77,18 +79,27 @@ impl PeerListener {
             address: voter.address.clone(),
         });
         LocalNode {
+            initial_voters: initial_voters.collect(),
+            incarnation_tracker: Arc::new(incarnation_tracker),
+            ..self.identity(config, cluster_id)
+        }
+    }
+
+    /// This node, without what its data directory knows.
+    pub(super) fn identity(&self, config: &Config, cluster_id: &str) -> LocalNode {
+        LocalNode {
             node_id: config.node_id,
             address: self.address.clone().unwrap_or_default(),
             seeds: config.leat_cluster.iter().map(ToString::to_string).collect(),
             incarnation: self.incarnation,
             cluster_id: cluster_id.to_owned(),
-            initial_voters: initial_voters.collect(),
+            initial_voters: Vec::new(),
             secret: PeerSecret::of(config),
             encryption: self.encryption.clone(),
             clustered: self.socket.is_some(),
             supported_levels: SUPPORTED_LEVELS,
             cluster_level: Arc::default(),
-            incarnation_tracker: Arc::new(incarnation_tracker),
+            incarnation_tracker: Arc::default(),
             liveness: Arc::default(),
             resolver: Arc::default(),
         }

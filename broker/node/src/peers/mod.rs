@@ -26,6 +26,7 @@ mod incarnation_tracker;
 mod leader_cache;
 mod links;
 pub mod listener;
+pub mod older_release;
 mod probe;
 mod relay;
 mod resolver;

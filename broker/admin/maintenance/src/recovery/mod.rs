@@ -235,6 +235,15 @@ fn dir_name(topic: &str, partition: i32) -> String {
     format!("{topic}-{partition}")
 }
 
+/// The cluster id and the newest image in a data directory. Changes nothing.
+///
+/// # Errors
+/// Fails if the directory is not a broker's data directory, or its metadata can't be read.
+pub fn stored_image(env: &Env, directory: &Path) -> Result<(String, Image), Error> {
+    let (cluster_id, _) = read_cluster_and_node_id(env, directory)?;
+    Ok((cluster_id, read_metadata(env, &directory.join(dir_name(METADATA_TOPIC, 0)))?.0))
+}
+
 /// Reads the image as of the end of the log, whether or not all entries were committed.
 fn read_metadata(env: &Env, directory: &Path) -> Result<(Image, LogTail), Error> {
     let checkpoint = Checkpoint::load(env, directory)?.unwrap_or_default();

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use leat_client::Admin;
+use leat_metadata::SERVING_LEVEL_MIN;
 
 use super::{Dir, POLL_INTERVAL, READY_TIMEOUT, STOP_TIMEOUT, forget_removed_nodes, wait_ready};
-use crate::cluster::{Cluster, Node};
+use crate::cluster::{Cluster, Node, status};
 use crate::commands::cluster::remote::{Deadline, restart_is_safe, watch};
 use crate::session;
 use crate::terminal::error::{Error, Result};
@@ -40,6 +41,7 @@ pub(crate) struct Args {
 pub(super) fn run(args: &Args) -> Result<()> {
     let mut cluster = args.dir.cluster()?;
     forget_removed_nodes(&mut cluster)?;
+    check_feature_level(&cluster)?;
     let all_ids = || cluster.state.nodes.iter().map(|node| node.id).collect();
     let nodes = if args.nodes.is_empty() { all_ids() } else { args.nodes.clone() };
     let mut out = Out::stdout();
@@ -58,6 +60,19 @@ pub(super) fn run(args: &Args) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Fails if a restarted node, which runs this release, could not rejoin the others.
+fn check_feature_level(cluster: &Cluster) -> Result<()> {
+    let (nodes, directory) = (&cluster.state.nodes, &cluster.directory);
+    let running = nodes.iter().filter(|node| node.process(directory).is_some_and(|process| !process.is_paused()));
+    match running.filter_map(|node| Some(status(node.ports.http, directory)?.feature_level)).max() {
+        Some(level @ 1..SERVING_LEVEL_MIN) if nodes.len() > 1 => Err(Error::Failed(format!(
+            "the cluster is at feature level {level}, and a rolling restart needs {SERVING_LEVEL_MIN}: run \
+             `leat cluster down` and then `leat cluster up`, which raises the level and cannot be undone"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn restart(cluster: &mut Cluster, id: u32) -> Result<()> {
