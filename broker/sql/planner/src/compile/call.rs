@@ -87,8 +87,8 @@ pub(super) fn compile_call(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Res
             .expected("YEAR, MONTH, DAY, HOUR ..."));
         }
         ast::Expr::Extract { field, expr, .. } => return extract(&field.to_string(), compile(expr)?, rules, at),
-        ast::Expr::Ceil { expr, field } => return round(&function::CEIL_TO_SCALE, compile(expr)?, field, rules, at),
-        ast::Expr::Floor { expr, field } => return round(&function::FLOOR_TO_SCALE, compile(expr)?, field, rules, at),
+        ast::Expr::Ceil { expr, field } => return round("CEIL", compile(expr)?, field, rules, at),
+        ast::Expr::Floor { expr, field } => return round("FLOOR", compile(expr)?, field, rules, at),
         ast::Expr::Position { expr, r#in } => ("POSITION", vec![compile(expr)?, compile(r#in)?]),
         ast::Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
             let mut arguments = vec![compile(expr)?, compile(overlay_what)?, compile(overlay_from)?];
@@ -158,22 +158,18 @@ pub(super) fn value(value: &str) -> TypedExpr {
 
 /// Compiles `CEIL` or `FLOOR`: of `x`, `x TO HOUR` or `x, scale`.
 fn round(
-    to_scale: &'static Function,
+    name: &str,
     operand: TypedExpr,
     field: &CeilFloorKind,
     rules: DialectRules,
     at: Location,
 ) -> Result<TypedExpr, Error> {
-    let (name, mut arguments) = (to_scale.name(), vec![operand]);
+    let mut arguments = vec![operand];
     match field {
         CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime) => {}
         CeilFloorKind::DateTimeField(unit) => arguments.push(value(&unit.to_string())),
         CeilFloorKind::Scale(scale) if rules.corrections.rounds_to_scale => {
             arguments.push(super::number::literal(scale, rules)?);
-            return apply_overload(to_scale, arguments, rules, at).map_err(|_| {
-                Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("invalid arguments for {name}"))
-                    .expected(to_scale.usage())
-            });
         }
         CeilFloorKind::Scale(_) => super::notices::add(format!(
             "Warning: with this statement's rules, {name} ignores its scale: for two digits, write {name}(x * 100) / 100."
@@ -330,22 +326,10 @@ pub(super) fn function(
     if let Some(call) = postgresql::function(name, &arguments, rules, at)? {
         return Ok(call);
     }
-    let mut overloads = function::find(name, preferred_dialect(name, rules, &arguments));
-    // Brokers of earlier releases compile the stored statements of their versions too.
-    overloads.retain(|_| rules.corrections.has_corrected_overloads || !["DATE", "DAY"].contains(&name));
-    if name == "LOG" && arguments.len() == 2 && rules.has_ksql_corrections() {
-        overloads = vec![&function::ksql::LOG];
-    }
-    if rules.has_integer_rounding()
-        && let [TypedExpr { data_type: Type::Integer | Type::BigInt, .. }, _] = arguments[..]
-        && let Some(exact) = function::integer_rounding(name, rules.functions)
-    {
-        overloads = vec![exact];
-    }
+    let operands = Vec::from_iter(arguments.iter().map(|it| (&it.expr, &it.data_type)));
+    let overloads = rules.library().candidates(name, &operands);
     let mut mismatch = None;
     for &function in &overloads {
-        let function = if rules.corrections.has_corrected_overloads { function.corrected() } else { function };
-        let function = if rules.is_strict { function.strict() } else { function };
         match apply_overload(function, arguments.clone(), rules, at) {
             Ok(call) => {
                 conventions::check_call(function.name(), &arguments, rules);
@@ -420,22 +404,6 @@ fn time_conversion(argument: &TypedExpr) -> &'static str {
         Type::String => "; CAST(x AS TIMESTAMP) or TO_TIMESTAMP(x, 'dd.MM.yyyy HH:mm') converts a string",
         _ => "",
     }
-}
-
-/// Returns the dialect whose overloads take precedence.
-fn preferred_dialect(name: &str, rules: DialectRules, arguments: &[TypedExpr]) -> Semantics {
-    // ksqlDB takes the pattern before the string, Flink after it. If exactly one of them is a
-    // constant, that one is the pattern.
-    if name.starts_with("REGEXP_EXTRACT") {
-        let is_constant_at = |index: usize| arguments.get(index).is_some_and(|argument| argument.expr.is_constant());
-        match (is_constant_at(0), is_constant_at(1)) {
-            (true, false) => return Semantics::Ksql,
-            (false, true) => return Semantics::Flink,
-            _ if !rules.corrections.has_dialect_functions => return Semantics::Flink,
-            _ => {}
-        }
-    }
-    rules.functions
 }
 
 /// Why an overload was not selected.

@@ -6,12 +6,16 @@
 
 use super::edition::{Edition, needs_newer_release, needs_newer_rules};
 use crate::sql::Error;
+use leat_values::expr::function;
 use sqlparser::tokenizer::Location;
 use std::collections::BTreeMap;
 
 /// The behaviours of an edition. A new statement has all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Corrections {
+    /// The tables of functions name their own corrections.
+    pub functions: function::Edition,
+
     // Rules version 2.
     /// Functions and aggregates treat nulls, limits and the order of arguments as their dialect does.
     pub has_dialect_functions: bool,
@@ -49,8 +53,6 @@ pub struct Corrections {
     pub has_schema_formats: bool,
     /// The options `dialect` and `window_type` exist, and so do ksqlDB's settings for defaults.
     pub has_extended_options: bool,
-    /// The corrected overloads of functions apply, and `DATE` and `DAY` exist.
-    pub has_corrected_overloads: bool,
     /// Averages and deviations are exact in a strict dialect.
     pub has_exact_statistics: bool,
     /// `WITHIN GROUP`, and `IGNORE NULLS` in `LAG`, are not ignored.
@@ -139,7 +141,7 @@ pub struct Corrections {
     pub has_micros: bool,
     /// Sources read years above 9999.
     pub reads_expanded_years: bool,
-    /// Dialects that are not strict round integers exactly, and get the corrections for ksqlDB.
+    /// The ksqlDB dialect completes partial dates, and checks the arithmetic of lambdas.
     pub corrects_lenient_functions: bool,
 
     // Revision 1.
@@ -162,6 +164,12 @@ impl Corrections {
     pub(super) fn new(edition: Edition) -> Corrections {
         let (version, revision, is_revised) = (edition.version, edition.revision, edition.engine.is_revised());
         Corrections {
+            functions: match (version, is_revised) {
+                (..3, _) => function::Edition::Initial,
+                (_, false) => function::Edition::Rules3,
+                (_, true) => function::Edition::Revision(revision),
+            },
+
             has_dialect_functions: version >= 2,
             has_dialect_names: version >= 2,
             has_decimals: version >= 2,
@@ -180,7 +188,6 @@ impl Corrections {
             infers_columns: version >= 3,
             has_schema_formats: version >= 3,
             has_extended_options: version >= 3,
-            has_corrected_overloads: version >= 3,
             has_exact_statistics: version >= 3,
             reads_call_clauses: version >= 3,
             casts_apply_precision: version >= 3,

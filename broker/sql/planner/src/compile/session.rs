@@ -9,6 +9,7 @@ use super::rule_table::{BareDecimal, RuleTable, TableVariant};
 use crate::sql::{self, Error, StatementKind, TypeName};
 use leat_values::SqlState;
 use leat_values::decimal::{DIGITS_MAX, cap_precision};
+use leat_values::expr::function::Library;
 use leat_values::postgres::Zone;
 use leat_values::value::Type;
 use sqlparser::tokenizer::Location;
@@ -85,9 +86,9 @@ impl DialectRules {
         self.dialect == Dialect::Ksql && self.corrections.corrects_lenient_functions
     }
 
-    /// Whether [`leat_values::expr::function::integer_rounding`] applies. Strict dialects have their own overloads.
-    pub(super) fn has_integer_rounding(self) -> bool {
-        !self.is_strict && self.corrections.corrects_lenient_functions
+    /// The functions that a statement can call.
+    pub(super) fn library(self) -> Library {
+        Library { dialect: self.functions, is_strict: self.is_strict, edition: self.corrections.functions }
     }
 
     /// The type of `window_start` and `window_end`.

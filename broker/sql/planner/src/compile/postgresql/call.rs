@@ -12,20 +12,14 @@ use leat_values::SqlState;
 use leat_values::decimal::DIGITS_MAX;
 use leat_values::expr::Expr;
 use leat_values::expr::function::postgresql::operator::OUTPUT;
-use leat_values::expr::function::{ARGUMENTS_MAX, Function, Parameter, Returns, duckdb, postgresql};
+use leat_values::expr::function::{ARGUMENTS_MAX, Function, Parameter, Returns};
 use leat_values::value::Type;
 use sqlparser::tokenizer::Location;
 
 /// Whether a statement can call a function of this name that [`resolve`] knows.
 pub(in crate::compile) fn is_function(name: &str, rules: DialectRules) -> bool {
     // DuckDB's FORMAT has other placeholders, which this one would copy.
-    !overloads(name).is_empty() && (rules.has_postgres_types || name != "FORMAT")
-}
-
-fn overloads(name: &str) -> Vec<&'static Function> {
-    let mut overloads = postgresql::find(name);
-    overloads.extend(duckdb::FUNCTIONS.iter().filter(|function| function.names.contains(&name)));
-    overloads
+    !rules.library().postgres_candidates(name).is_empty() && (rules.has_postgres_types || name != "FORMAT")
 }
 
 /// Compiles a call in the postgresql dialect; `None` if PostgreSQL has no function of this name.
@@ -73,7 +67,7 @@ pub(super) fn resolve(
     rules: DialectRules,
     at: Location,
 ) -> Result<Operand, Error> {
-    let overloads = overloads(name);
+    let overloads = rules.library().postgres_candidates(name);
     let ranked = overloads.iter().rev().filter_map(|function| Some((rank(function, &arguments, rules)?, *function)));
     let best = ranked.max_by_key(|(rank, _)| *rank);
     let Some((function, element)) = best.and_then(|(_, it)| Some((it, array_element(it, &arguments)?))) else {
@@ -207,7 +201,7 @@ fn convert_argument(
 fn numeric_result(name: &str, arguments: Vec<Operand>, call: impl FnOnce(Vec<Operand>) -> Expr) -> Operand {
     let places = || arguments.iter().map(Operand::places);
     let scale_max = match (name, &arguments[..]) {
-        ("ROUND" | "TRUNC", [_, digits]) => {
+        ("ROUND" | "TRUNC" | "CEIL" | "FLOOR", [_, digits]) => {
             let digits = constant(&digits.expr).and_then(|value| value.as_int());
             digits.map_or(WIDE_SCALE, |digits| digits.clamp(0, WIDE_SCALE.into()) as u8)
         }

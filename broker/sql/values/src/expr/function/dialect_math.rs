@@ -3,8 +3,10 @@
 use super::Parameter::{Double, Integer, Number, Same, StrictDouble, Text};
 use super::math::{extreme, round_to_digits, rounded};
 use super::{
-    Arguments, Eval, EvalResult, Function, Returns, Semantics, double_arg, function, function_with, int_arg, str_arg,
+    Arguments, Eval, EvalResult, Function, Returns, Semantics, double_arg, function, function_with, int_arg, since,
+    str_arg,
 };
+use crate::SqlState;
 use crate::decimal::{DIGITS_MAX, Decimal, Rounding};
 use crate::expr::EvalError;
 use crate::overflow;
@@ -132,6 +134,24 @@ pub(super) static FUNCTIONS: &[Function] = &[
             ("TRUNCATE(2.349e0, 2)", "2.34"),
         )
     },
+    // Earlier editions round integers as doubles.
+    Function {
+        semantics: Semantics::Ksql,
+        ..integer_rounding_function(&["ROUND"], |types, v| round_integer(&types[0], v, Rounding::HalfUp))
+    },
+    integer_rounding_function(&["ROUND"], |types, v| round_integer(&types[0], v, Rounding::HalfAwayFromZero)),
+    integer_rounding_function(&["TRUNC", "TRUNCATE"], |types, v| round_integer(&types[0], v, Rounding::Down)),
+    since(
+        1,
+        function(
+            &["CEIL", "CEILING"],
+            &[Number, Integer],
+            Returns::First,
+            ceil_to_scale,
+            ("CEILING(1.231e0, 2)", "1.24"),
+        ),
+    ),
+    since(1, function(&["FLOOR"], &[Number, Integer], Returns::First, floor_to_scale, ("FLOOR(1.239e0, 2)", "1.23"))),
     Function {
         semantics: Semantics::Flink,
         ..function(&["SIGN"], &[StrictDouble], Returns::Double, sign, ("SIGN(-2.5e0)", "-1.0"))
@@ -157,57 +177,35 @@ pub(super) static FUNCTIONS: &[Function] = &[
     },
 ];
 
-/// `CEIL(x, scale)`. The scale is never negative.
-pub static CEIL_TO_SCALE: Function = function(
-    &["CEIL"],
-    &[Number, Integer],
-    Returns::First,
-    |v| match *v[0] {
-        Value::Double(_) => double_result(round_decimal_digits(v, |rest, negative| !negative && !rest.is_empty())),
-        _ => Ok(round_exact_number(v, Rounding::Ceiling)),
-    },
-    ("", ""),
-);
-
-/// `FLOOR(x, scale)`. The scale is never negative.
-pub static FLOOR_TO_SCALE: Function = function(
-    &["FLOOR"],
-    &[Number, Integer],
-    Returns::First,
-    |v| match *v[0] {
-        Value::Double(_) => double_result(round_decimal_digits(v, |rest, negative| negative && !rest.is_empty())),
-        _ => Ok(round_exact_number(v, Rounding::Floor)),
-    },
-    ("", ""),
-);
-
-fn round_exact_number(values: Arguments<'_, '_>, rounding: Rounding) -> Value {
-    match values[0].as_ref() {
-        decimal @ Value::Decimal(..) => rounded(decimal, int_arg(values, 1).unwrap_or(0), rounding),
-        integer => integer.clone(),
-    }
+pub(super) fn ceil_to_scale(values: Arguments<'_, '_>) -> EvalResult {
+    round_to_scale(values, Rounding::Ceiling, |rest, negative| !negative && !rest.is_empty())
 }
 
-/// `ROUND` and `TRUNC` of integers from feature level 5. Earlier plans round them as doubles.
-pub(super) static INTEGER_ROUNDING: &[Function] = &[
-    Function {
-        semantics: Semantics::Ksql,
-        ..integer_rounding_function(&["ROUND"], |types, v| round_integer(&types[0], v, Rounding::HalfUp))
-    },
-    integer_rounding_function(&["ROUND"], |types, v| round_integer(&types[0], v, Rounding::HalfAwayFromZero)),
-    integer_rounding_function(&["TRUNC", "TRUNCATE"], |types, v| round_integer(&types[0], v, Rounding::Down)),
-];
+pub(super) fn floor_to_scale(values: Arguments<'_, '_>) -> EvalResult {
+    round_to_scale(values, Rounding::Floor, |rest, negative| negative && !rest.is_empty())
+}
 
-/// The dialect's overload for an integer and a number of digits, if `name` is `ROUND` or `TRUNC`.
-pub fn integer_rounding(name: &str, dialect: Semantics) -> Option<&'static Function> {
-    INTEGER_ROUNDING.iter().find(|it| it.names.contains(&name) && [dialect, Semantics::All].contains(&it.semantics))
+/// With a negative scale, the result could have any number of digits more than its type.
+fn round_to_scale(values: Arguments<'_, '_>, rounding: Rounding, rounds_up: fn(&str, bool) -> bool) -> EvalResult {
+    match (values[0].as_ref(), int_arg(values, 1).unwrap_or(0)) {
+        (_, scale @ ..0) => {
+            let message = format!("the scale {scale} is negative: for hundreds, write CEIL(x / 100.0) * 100");
+            Err(EvalError::of(SqlState::INVALID_PARAMETER_VALUE, message))
+        }
+        (Value::Double(_), _) => double_result(round_decimal_digits(values, rounds_up)),
+        (decimal @ Value::Decimal(..), scale) => Ok(rounded(decimal, scale, rounding)),
+        (integer, _) => Ok(integer.clone()),
+    }
 }
 
 const fn integer_rounding_function(
     names: &'static [&'static str],
     eval: fn(&[Type], Arguments<'_, '_>) -> EvalResult,
 ) -> Function {
-    function_with(names, &[Integer; 2], Returns::First, Eval::Typed(eval), ("", ""))
+    Function {
+        applies: |library, types| !library.is_strict && matches!(types, [Type::Integer | Type::BigInt, _]),
+        ..since(0, function_with(names, &[Integer; 2], Returns::First, Eval::Typed(eval), ("", "")))
+    }
 }
 
 /// A result that does not fit the type wraps around, as in Java.

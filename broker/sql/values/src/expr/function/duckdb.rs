@@ -13,8 +13,7 @@ use crate::value::Value;
 /// The limit for the product of the two lengths in `LEVENSHTEIN`.
 const COMPARISONS_MAX: usize = 1 << 24;
 
-/// The overloads.
-pub static FUNCTIONS: &[Function] = &[
+pub(super) static FUNCTIONS: &[Function] = &[
     function(
         &["CONTAINS"],
         &[Text; 2],

@@ -1,15 +1,17 @@
-//! Corrections of the ksqlDB dialect from feature level 5. Only the compiler names them.
+//! Corrections of the ksqlDB dialect from feature level 5.
 
 use super::Parameter::{Any, Double, Text};
-use super::{Arguments, EvalResult, Function, Parameter, Returns, Semantics, double_arg, function, str_arg};
+use super::{Arguments, EvalResult, Function, Parameter, Returns, Semantics, double_arg, function, since, str_arg};
 use crate::expr::EvalError;
 use crate::value::Value;
 
-/// `LOG(base, x)`, which is NaN for a base that has no logarithms.
-pub static LOG: Function = correction(&["LOG"], &[Double; 2], Returns::Double, |v| {
-    let base = double_arg(v, 0);
-    if base <= 0.0 || base == 1.0 { Ok(Value::Double(f64::NAN)) } else { super::math::log(v) }
-});
+pub(super) static FUNCTIONS: &[Function] = &[
+    // NaN for a base that has no logarithms.
+    correction(&["LOG"], &[Double; 2], Returns::Double, |v| {
+        let base = double_arg(v, 0);
+        if base <= 0.0 || base == 1.0 { Ok(Value::Double(f64::NAN)) } else { super::math::log(v) }
+    }),
+];
 
 /// Completes a year, or a year and a month, with its first day.
 pub static COMPLETE_DATE: Function = correction(&["COMPLETE_DATE"], &[Text], Returns::Text, |v| {
@@ -37,5 +39,5 @@ const fn correction(
     result: Returns,
     eval: fn(Arguments<'_, '_>) -> EvalResult,
 ) -> Function {
-    Function { semantics: Semantics::Ksql, ..function(names, parameters, result, eval, ("", "")) }
+    Function { semantics: Semantics::Ksql, ..since(0, function(names, parameters, result, eval, ("", ""))) }
 }

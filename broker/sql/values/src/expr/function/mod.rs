@@ -1,7 +1,7 @@
 //! Scalar functions, in one table per kind of value.
 //!
 //! Each table entry is one overload. A name can have several overloads: for different arguments
-//! (strings or bytes), and for different dialects.
+//! (strings or bytes), for different dialects, and for different editions. [`Library`] chooses.
 
 mod aggregate;
 mod array;
@@ -9,10 +9,11 @@ mod bytes;
 mod calendar;
 mod conditional;
 mod dialect_math;
-pub mod duckdb;
+mod duckdb;
 mod hash;
 mod json;
 pub mod ksql;
+mod library;
 mod map;
 mod mask;
 mod math;
@@ -34,8 +35,8 @@ mod v3;
 
 pub use aggregate::{CHECK_RESULT, CHECK_SIZE, DESCENDING, OUT_OF_RANGE, SINGLE_ROW};
 pub use array::CUBE;
-pub use dialect_math::{CEIL_TO_SCALE, FLOOR_TO_SCALE, integer_rounding};
 pub use json::{ITEMS as JSON_ITEMS, NONE as NO_JSON};
+pub use library::{Edition, Library, find};
 pub use random::RANDOM;
 pub use resolution::Resolution;
 pub use search::{ASCII_CLASSES, LIKE};
@@ -67,6 +68,11 @@ pub struct Function {
     pub names: &'static [&'static str],
     /// The dialect that this overload belongs to.
     pub semantics: Semantics,
+    /// The first edition that has it. From then on, it takes the place of an earlier row with the same
+    /// dialect, names and parameters.
+    pub since: Edition,
+    /// Restricts it to some of the calls that its parameters accept, by the types of their arguments.
+    pub applies: fn(Library, &[&Type]) -> bool,
     /// The parameter types.
     pub parameters: &'static [Parameter],
     /// Number of required arguments.
@@ -99,11 +105,11 @@ pub enum Semantics {
     /// Semantics version 1: the behaviour of the functions in plans compiled under that version,
     /// which their pipelines keep.
     V1,
-    /// Semantics version 3: replaces another overload; see [`Function::corrected`].
+    /// Semantics version 3: replaces the overload of all dialects, or Flink's.
     V3,
     /// Date and time functions from feature level 5, for all dialects; see [`time_overload`].
     Time,
-    /// Replaces another overload in a strict dialect; see [`Function::strict`].
+    /// Replaces the overload of all dialects, or Flink's, in a strict dialect.
     Strict,
 }
 
@@ -169,7 +175,7 @@ impl Function {
         self.names[0]
     }
 
-    /// Whether statements can call it by its name.
+    /// Whether `SHOW FUNCTIONS` and the manual list it.
     pub fn is_listed(&self) -> bool {
         !self.example.0.is_empty()
     }
@@ -177,15 +183,11 @@ impl Function {
     /// Identifies the overload in stored plans, so it can never change: `Flink TO_DATE(Text, Text)`.
     pub(super) fn id(&self) -> String {
         let parameters: Vec<String> = self.parameters.iter().map(|parameter| format!("{parameter:?}")).collect();
-        format!("{:?} {}({})", self.semantics, self.name(), parameters.join(", "))
-    }
-
-    /// The overload that takes the place of this one from semantics version 3 on; mostly itself.
-    pub fn corrected(&'static self) -> &'static Function {
-        let is_replaceable = matches!(self.semantics, Semantics::All | Semantics::Flink);
-        let replaces =
-            |other: &&Function| is_replaceable && other.names == self.names && other.parameters == self.parameters;
-        v3::FUNCTIONS.iter().find(replaces).unwrap_or(self)
+        let id = format!("{:?} {}({})", self.semantics, self.name(), parameters.join(", "));
+        match self.since {
+            Edition::Revision(revision @ 1..) => format!("{id} r{revision}"),
+            _ => id,
+        }
     }
 
     /// The parameter for the argument at an index.
@@ -302,7 +304,8 @@ fn overloads() -> impl Iterator<Item = &'static Function> {
         [bytes::FUNCTIONS, hash::FUNCTIONS, math::FUNCTIONS, temporal::FUNCTIONS, time_format::FUNCTIONS];
     let other_tables =
         [dialect_math::FUNCTIONS, array::FUNCTIONS, map::FUNCTIONS, conditional::FUNCTIONS, v1::FUNCTIONS];
-    let other_tables = other_tables.into_iter().chain([printf::FUNCTIONS]);
+    let other_tables =
+        other_tables.into_iter().chain([printf::FUNCTIONS, ksql::FUNCTIONS, v3::FUNCTIONS, strict::FUNCTIONS]);
     string_tables.into_iter().chain(scalar_tables).chain(other_tables).flatten()
 }
 
@@ -313,12 +316,9 @@ pub(super) fn storable() -> impl Iterator<Item = &'static Function> {
     overloads()
         .filter(is_called)
         .chain(postgresql)
-        .chain(v3::FUNCTIONS)
-        .chain(dialect_math::INTEGER_ROUNDING)
         .chain(time_overloads())
-        .chain(strict::overloads())
-        .chain([&ksql::LOG, &ksql::COMPLETE_DATE, &ksql::CHECK_ARITHMETIC])
-        .chain([&ASCII_CLASSES, &CEIL_TO_SCALE, &FLOOR_TO_SCALE, &RANDOM])
+        .chain([&CANONICAL, &ORDINAL, &CONFORM, &CHECK_NOT_NULL])
+        .chain([&ksql::COMPLETE_DATE, &ksql::CHECK_ARITHMETIC, &ASCII_CLASSES, &RANDOM])
         .chain([&LIKE, &CUBE, &JSON_ITEMS, &NO_JSON, &CHECK_RESULT, &CHECK_SIZE, &SINGLE_ROW, &DESCENDING])
 }
 
@@ -327,13 +327,14 @@ pub fn with_id(id: &str) -> Option<&'static Function> {
     storable().find(|function| id.contains(function.name()) && function.id() == id)
 }
 
-/// All functions, except the overloads that exist only for semantics version 1.
+/// All listed functions, except the overloads that exist only for semantics version 1.
 pub fn all() -> impl Iterator<Item = &'static Function> {
     overloads()
         .filter(|function| function.semantics != Semantics::V1)
         .chain(postgresql::functions())
         .chain(duckdb::FUNCTIONS)
-        .chain(time_overloads().filter(|function| function.is_listed()))
+        .chain(time_overloads())
+        .filter(|function| function.is_listed())
 }
 
 fn time_overloads() -> impl Iterator<Item = &'static Function> {
@@ -344,20 +345,6 @@ fn time_overloads() -> impl Iterator<Item = &'static Function> {
 /// compiler converts their arguments itself.
 pub fn time_overload(name: &str) -> Option<&'static Function> {
     time_overloads().find(|function| function.names.contains(&name))
-}
-
-/// The overloads of a name, with those of `semantics` first.
-pub fn find(name: &str, semantics: Semantics) -> Vec<&'static Function> {
-    let rank = |function: &&Function| match function.semantics {
-        _ if function.semantics == semantics => 0,
-        Semantics::All => 1,
-        Semantics::Ksql | Semantics::Flink => 2,
-        Semantics::Postgres | Semantics::V1 | Semantics::Time | Semantics::V3 | Semantics::Strict => 3,
-    };
-    let has_name = |function: &&Function| function.names.iter().any(|other| other.eq_ignore_ascii_case(name));
-    let mut matches: Vec<&Function> = overloads().filter(has_name).collect();
-    matches.sort_by_key(rank);
-    matches
 }
 
 /// Whether an identifier at this argument position is a time unit rather than a column.
@@ -390,6 +377,8 @@ const fn function_with(
     Function {
         names,
         semantics: Semantics::All,
+        since: Edition::Initial,
+        applies: |_, _| true,
         parameters,
         required: parameters.len(),
         variadic: false,
@@ -398,6 +387,11 @@ const fn function_with(
         eval,
         example,
     }
+}
+
+/// Defines a row that statements have from a revision of the rules.
+const fn since(revision: u32, function: Function) -> Function {
+    Function { since: Edition::Revision(revision), ..function }
 }
 
 fn str_arg<'a>(values: Arguments<'a, '_>, index: usize) -> &'a str {

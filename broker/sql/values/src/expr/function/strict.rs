@@ -11,7 +11,7 @@ use crate::expr::{EvalError, Pattern, operations};
 use crate::value::{Type, Value};
 
 /// Each takes the place of the overloads with the same names and parameters.
-static REPLACEMENTS: &[Function] = &[
+pub(super) static FUNCTIONS: &[Function] = &[
     strict(&["ABS"], &[Integer], Returns::First, Eval::Typed(abs)),
     rounding(&["ROUND"], |types, v| round(&types[0], v, Rounding::HalfAwayFromZero, f64::round)),
     rounding(&["TRUNC", "TRUNCATE"], |types, v| round(&types[0], v, Rounding::Down, f64::trunc)),
@@ -75,19 +75,7 @@ pub static CHECK_NOT_NULL: Function = Function {
     ..strict(&["CHECK_NOT_NULL"], &[Any, Text], Returns::Boolean, Eval::Plain(check_not_null))
 };
 
-pub(super) fn overloads() -> impl Iterator<Item = &'static Function> {
-    REPLACEMENTS.iter().chain([&CANONICAL, &ORDINAL, &CONFORM, &CHECK_NOT_NULL])
-}
-
 impl Function {
-    /// The overload that takes the place of this one in a strict dialect; mostly itself.
-    pub fn strict(&'static self) -> &'static Function {
-        let is_replaceable = matches!(self.semantics, Semantics::All | Semantics::Flink);
-        let replaces =
-            |other: &&Function| is_replaceable && other.names == self.names && other.parameters == self.parameters;
-        REPLACEMENTS.iter().find(replaces).unwrap_or(self)
-    }
-
     /// The context that turns this overload's result for invalid arguments into an error.
     pub fn strict_context(&self) -> Option<CallContext> {
         let is_checked = matches!(self.eval, Eval::Plain(_))

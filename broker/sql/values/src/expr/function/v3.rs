@@ -7,7 +7,8 @@
 use super::Parameter::{Double, Text};
 use super::dialect_math::geo_distance;
 use super::{
-    Arguments, Eval, EvalResult, Function, Parameter, Returns, Semantics, function_with, str_arg, string_result,
+    Arguments, Edition, Eval, EvalResult, Function, Parameter, Returns, Semantics, function_with, str_arg,
+    string_result,
 };
 use crate::expr::{TimeFormat, time};
 use crate::value::Value;
@@ -41,7 +42,11 @@ const fn v3_function(
     result: Returns,
     eval: Eval,
 ) -> Function {
-    Function { semantics: Semantics::V3, ..function_with(names, parameters, result, eval, ("", "")) }
+    Function {
+        semantics: Semantics::V3,
+        since: Edition::Rules3,
+        ..function_with(names, parameters, result, eval, ("", ""))
+    }
 }
 
 pub(super) fn convert_tz(values: Arguments<'_, '_>) -> EvalResult {

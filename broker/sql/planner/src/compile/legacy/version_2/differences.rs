@@ -178,7 +178,7 @@ fn expression_difference<'a>(exprs: impl Iterator<Item = &'a ast::Expr>, source:
         let (name, argument_count) = (function_name(expr)?, operands(expr).len());
         let is_corrected = |overload: &'static function::Function| {
             (overload.required..=overload.parameters.len()).contains(&argument_count)
-                && !std::ptr::eq(overload, overload.corrected())
+                && overload.since == function::Edition::Rules3
         };
         let is_corrected = function::find(&name, Semantics::All).into_iter().any(is_corrected);
         is_corrected.then(|| format!("{name} accepts more input"))

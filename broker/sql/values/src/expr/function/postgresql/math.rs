@@ -2,7 +2,8 @@
 
 use std::f64::consts::PI;
 
-use super::super::double_arg;
+use super::super::dialect_math::{ceil_to_scale, floor_to_scale};
+use super::super::{double_arg, since};
 use super::Parameter::{BigInt, Double, Integer};
 use super::numeric::{self, Numeric};
 use super::{Arguments, EvalResult, Function, Returns, fail, fail_with, function, int};
@@ -21,6 +22,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     unary(&["SIGN"], |v| apply(v, |x| if x == 0.0 || x.is_nan() { 0.0 } else { x.signum() }), ("SIGN(-2)", "-1.0")),
     unary(&["CEIL", "CEILING"], |v| apply(v, f64::ceil), ("CEIL(1.2::float8)", "2.0")),
     unary(&["FLOOR"], |v| apply(v, f64::floor), ("FLOOR(1.2::float8)", "1.0")),
+    since(1, function(&["CEIL", "CEILING"], &[Double, Integer], Returns::Double, ceil_to_scale, ("", ""))),
+    since(1, function(&["FLOOR"], &[Double, Integer], Returns::Double, floor_to_scale, ("", ""))),
     unary(&["ROUND"], |v| apply(v, f64::round_ties_even), ("ROUND(2.5::float8)", "2.0")),
     unary(&["TRUNC"], |v| apply(v, f64::trunc), ("TRUNC(2.7::float8)", "2.0")),
     unary(&["SQRT"], square_root, ("SQRT(9)", "3.0")),

@@ -36,11 +36,6 @@ pub fn functions() -> impl Iterator<Item = &'static Function> {
     text.into_iter().chain([math::FUNCTIONS, numeric::FUNCTIONS, array::FUNCTIONS]).flatten()
 }
 
-/// The overloads of a name in upper case, or of an operator's symbol.
-pub fn find(name: &str) -> Vec<&'static Function> {
-    functions().chain(operator::OPERATORS).filter(|function| function.names.contains(&name)).collect()
-}
-
 /// The overloads that only the compiler names.
 pub(super) fn unnamed() -> impl Iterator<Item = &'static Function> {
     operator::OPERATORS.iter().chain(operator::CONVERSIONS).chain(json::FUNCTIONS).chain(zone::FUNCTIONS)

@@ -11,6 +11,7 @@ use super::{Arguments, EvalResult, Function, fail_with, function, int, requiring
 use crate::SqlState;
 use crate::decimal::Rounding;
 use crate::expr::EvalError;
+use crate::expr::function::since;
 use crate::value::Value;
 
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -18,6 +19,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     function(&["SIGN"], &[Number], First, |v| Numeric::from_int(arg(v, 0).signum()).into_value(), ("SIGN(1.5)", "1")),
     function(&["CEIL", "CEILING"], &[Number], First, |v| round(v, Rounding::Ceiling), ("CEIL(1.2)", "2")),
     function(&["FLOOR"], &[Number], First, |v| round(v, Rounding::Floor), ("FLOOR(-1.2)", "-2")),
+    since(1, function(&["CEIL", "CEILING"], &[Number, Integer], First, |v| round(v, Rounding::Ceiling), ("", ""))),
+    since(1, function(&["FLOOR"], &[Number, Integer], First, |v| round(v, Rounding::Floor), ("", ""))),
     requiring(
         1,
         function(&["ROUND"], &[Number, Integer], First, |v| round(v, Rounding::HalfAwayFromZero), ("ROUND(2.5)", "3")),
