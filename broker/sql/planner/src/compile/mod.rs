@@ -33,6 +33,7 @@ mod number;
 mod operators_table;
 mod output;
 mod over;
+mod overload;
 mod parameters;
 mod postgresql;
 mod pull;

@@ -4,7 +4,7 @@
 use super::cast::{check_text, convert};
 use super::conditional::{self, common_element, element_type, to_element};
 use super::operand::{Kind, Operand, Scale, WIDE_SCALE, apply, constant};
-use crate::compile::call::with_pattern_classes;
+use crate::compile::overload::with_pattern_classes;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::sql::Error;

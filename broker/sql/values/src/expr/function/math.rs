@@ -4,35 +4,11 @@
 use super::Parameter::{Double, Integer, Number, Same};
 use super::{Arguments, Function, Returns, double_arg, function, int_arg};
 use crate::SqlState;
-use crate::decimal::Rounding;
 use crate::expr::EvalError;
-use crate::overflow;
 use crate::value::Value;
 
 pub(super) static FUNCTIONS: &[Function] = &[
     function(&["ABS"], &[Number], Returns::First, abs, ("ABS(-3)", "3")),
-    function(
-        &["CEIL", "CEILING"],
-        &[Number],
-        Returns::First,
-        |v| round_to_integer(v, f64::ceil, Rounding::Ceiling),
-        ("CEIL(1.2e0)", "2.0"),
-    ),
-    function(
-        &["FLOOR"],
-        &[Number],
-        Returns::First,
-        |v| round_to_integer(v, f64::floor, Rounding::Floor),
-        ("FLOOR(-1.2e0)", "-2.0"),
-    ),
-    Function {
-        required: 1,
-        ..function(&["ROUND"], &[Number, Integer], Returns::First, round, ("ROUND(2.345e0, 2)", "2.35"))
-    },
-    Function {
-        required: 1,
-        ..function(&["TRUNC", "TRUNCATE"], &[Number, Integer], Returns::First, truncate, ("TRUNC(2.349e0, 2)", "2.34"))
-    },
     function(&["SQRT"], &[Double], Returns::Double, |v| double_result(double_arg(v, 0).sqrt()), ("SQRT(9)", "3.0")),
     function(
         &["CBRT"],
@@ -138,7 +114,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     },
 ];
 
-fn double_result(number: f64) -> Result<Value, EvalError> {
+pub(super) fn double_result(number: f64) -> Result<Value, EvalError> {
     Ok(Value::Double(number))
 }
 
@@ -151,70 +127,6 @@ fn abs(values: Arguments<'_, '_>) -> Result<Value, EvalError> {
         Value::Decimal(..) => Ok(values[0].as_decimal().map_or(Value::Null, |decimal| decimal.abs().into())),
         _ => Ok(Value::Double(double_arg(values, 0).abs())),
     }
-}
-
-/// Applies a rounding function; integers are unchanged.
-fn round_to_integer(
-    values: Arguments<'_, '_>,
-    round_double: fn(f64) -> f64,
-    rounding: Rounding,
-) -> Result<Value, EvalError> {
-    Ok(match values[0].as_ref() {
-        Value::Decimal(..) => rounded(&values[0], 0, rounding),
-        Value::Double(double) => Value::Double(round_double(*double)),
-        integer => integer.clone(),
-    })
-}
-
-/// Rounds a decimal and keeps its scale; null on overflow.
-pub(super) fn rounded(value: &Value, digits: i64, rounding: Rounding) -> Value {
-    let rounded = value.as_decimal().and_then(|decimal| decimal.rounded(digits, rounding));
-    rounded.map_or(Value::Null, Value::from)
-}
-
-pub(super) fn round_to_digits(
-    values: Arguments<'_, '_>,
-    round_double: fn(f64) -> f64,
-    rounding: Rounding,
-) -> Result<Value, EvalError> {
-    let digits = int_arg(values, 1).unwrap_or(0).clamp(-18, 18) as i32;
-    let number = match values[0].as_ref() {
-        Value::Double(double) => *double,
-        Value::Decimal(..) => return Ok(rounded(&values[0], digits.into(), rounding)),
-        Value::Int(int) if digits < 0 => {
-            // Above 2^53 this loses digits. Plans from before feature level 5 keep that result, with a warning.
-            let result = round_double_to_digits(*int as f64, digits, round_double)? as i64;
-            let unit = 10_i64.pow(digits.unsigned_abs());
-            // Stored plans do not have the argument's type, so a small argument counts as an INT.
-            let fits = i32::try_from(*int).is_err() || i32::try_from(result).is_ok();
-            let is_wrong = !fits || i128::from(result) != round_exactly(*int, unit, round_double);
-            return Ok(Value::Int(if is_wrong { overflow::wrapped(result) } else { result }));
-        }
-        integer => return Ok(integer.clone()),
-    };
-    round_double_to_digits(number, digits, round_double).map(Value::Double)
-}
-
-/// Rounds to a multiple of `unit`, a power of ten. Only the first dropped digit decides the direction.
-fn round_exactly(int: i64, unit: i64, round_double: fn(f64) -> f64) -> i128 {
-    let first_dropped_digit = int % unit / (unit / 10);
-    i128::from(int / unit + round_double(first_dropped_digit as f64 / 10.0) as i64) * i128::from(unit)
-}
-
-fn round_double_to_digits(number: f64, digits: i32, round_double: fn(f64) -> f64) -> Result<f64, EvalError> {
-    // Powers of ten up to 10^18 are exact, and so is their decimal representation.
-    let power = (0..digits.unsigned_abs()).fold(1.0, |power, _| power * 10.0);
-    let result = if digits >= 0 { round_double(number * power) / power } else { round_double(number / power) * power };
-    if result.is_finite() { Ok(result) } else { Ok(number) }
-}
-
-/// Rounds half away from zero, as SQL does.
-fn round(values: Arguments<'_, '_>) -> Result<Value, EvalError> {
-    round_to_digits(values, f64::round, Rounding::HalfAwayFromZero)
-}
-
-fn truncate(values: Arguments<'_, '_>) -> Result<Value, EvalError> {
-    round_to_digits(values, f64::trunc, Rounding::Down)
 }
 
 pub(super) fn log(values: Arguments<'_, '_>) -> Result<Value, EvalError> {

@@ -22,6 +22,7 @@ pub mod postgresql;
 mod printf;
 mod random;
 mod resolution;
+mod rounding;
 mod search;
 mod signature;
 mod strict;
@@ -300,8 +301,14 @@ impl Function {
 
 fn overloads() -> impl Iterator<Item = &'static Function> {
     let string_tables = [string::FUNCTIONS, search::FUNCTIONS, mask::FUNCTIONS, url::FUNCTIONS, json::FUNCTIONS];
-    let scalar_tables =
-        [bytes::FUNCTIONS, hash::FUNCTIONS, math::FUNCTIONS, temporal::FUNCTIONS, time_format::FUNCTIONS];
+    let scalar_tables = [
+        bytes::FUNCTIONS,
+        hash::FUNCTIONS,
+        math::FUNCTIONS,
+        rounding::FUNCTIONS,
+        temporal::FUNCTIONS,
+        time_format::FUNCTIONS,
+    ];
     let other_tables =
         [dialect_math::FUNCTIONS, array::FUNCTIONS, map::FUNCTIONS, conditional::FUNCTIONS, v1::FUNCTIONS];
     let other_tables =

@@ -1,20 +1,17 @@
 //! Overloads for the dialects in which a function returns the true value or fails.
 
-use super::Parameter::{Any, Array, Bytes, Integer, Number, Text};
+use super::Parameter::{Any, Array, Bytes, Integer, Text};
 use super::{
     Arguments, CallContext, Eval, EvalResult, Function, Parameter, Returns, Semantics, function_with, int_arg, search,
     str_arg, string, string_result,
 };
 use crate::SqlState;
-use crate::decimal::Rounding;
 use crate::expr::{EvalError, Pattern, operations};
 use crate::value::{Type, Value};
 
 /// Each takes the place of the overloads with the same names and parameters.
 pub(super) static FUNCTIONS: &[Function] = &[
     strict(&["ABS"], &[Integer], Returns::First, Eval::Typed(abs)),
-    rounding(&["ROUND"], |types, v| round(&types[0], v, Rounding::HalfAwayFromZero, f64::round)),
-    rounding(&["TRUNC", "TRUNCATE"], |types, v| round(&types[0], v, Rounding::Down, f64::trunc)),
     Function {
         required: 1,
         variadic: true,
@@ -103,7 +100,7 @@ impl Function {
     }
 }
 
-const fn strict(
+pub(super) const fn strict(
     names: &'static [&'static str],
     parameters: &'static [Parameter],
     result: Returns,
@@ -112,11 +109,7 @@ const fn strict(
     Function { semantics: Semantics::Strict, ..function_with(names, parameters, result, eval, ("", "")) }
 }
 
-const fn rounding(names: &'static [&'static str], eval: fn(&[Type], Arguments<'_, '_>) -> EvalResult) -> Function {
-    Function { required: 1, ..strict(names, &[Number, Integer], Returns::First, Eval::Typed(eval)) }
-}
-
-fn undefined(name: &str, values: Arguments<'_, '_>) -> EvalError {
+pub(super) fn undefined(name: &str, values: Arguments<'_, '_>) -> EvalError {
     let text = |value: &Value| match value {
         Value::String(text) => format!("'{}'", crate::expr::shorten(text)),
         Value::Int(_) | Value::Double(_) | Value::Decimal(..) => crate::expr::format_value(value, &Type::Double),
@@ -129,21 +122,12 @@ fn undefined(name: &str, values: Arguments<'_, '_>) -> EvalError {
     )
 }
 
-fn integer(int: i128, data_type: &Type) -> Option<Value> {
+pub(super) fn integer(int: i128, data_type: &Type) -> Option<Value> {
     i64::try_from(int).ok().filter(|int| *data_type != Type::Integer || i32::try_from(*int).is_ok()).map(Value::Int)
 }
 
 fn abs(types: &[Type], values: Arguments<'_, '_>) -> EvalResult {
     integer(i128::from(int_arg(values, 0).unwrap_or(0)).abs(), &types[0]).ok_or_else(|| undefined("ABS", values))
-}
-
-fn round(data_type: &Type, values: Arguments<'_, '_>, mode: Rounding, round_double: fn(f64) -> f64) -> EvalResult {
-    let Some(exact) = values[0].as_decimal() else { return super::math::round_to_digits(values, round_double, mode) };
-    let result = exact.rounded(int_arg(values, 1).unwrap_or(0), mode).and_then(|rounded| match data_type {
-        Type::Decimal(..) => Some(Value::from(rounded)),
-        _ => integer(rounded.unscaled(), data_type),
-    });
-    result.ok_or_else(|| undefined("ROUND", values))
 }
 
 fn printf(types: &[Type], values: Arguments<'_, '_>) -> EvalResult {

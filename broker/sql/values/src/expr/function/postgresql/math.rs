@@ -2,7 +2,7 @@
 
 use std::f64::consts::PI;
 
-use super::super::dialect_math::{ceil_to_scale, floor_to_scale};
+use super::super::rounding::{ceil_to_scale, floor_to_scale};
 use super::super::{double_arg, since};
 use super::Parameter::{BigInt, Double, Integer};
 use super::numeric::{self, Numeric};
