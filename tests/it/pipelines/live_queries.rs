@@ -196,26 +196,6 @@ async fn a_query_fails_if_its_partition_is_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_without_a_replica_serves_queries_below_feature_level_5() {
-    if skip_unless_leat("a_broker_without_a_replica_serves_queries_below_feature_level_5") {
-        return;
-    }
-    let mut cluster = Cluster::of(crate::released::archive::unpack("be43a59", "three"), 3, &[]);
-    cluster.restart_all();
-    let mut sql = Sql::new(cluster.http_address(1));
-    let create =
-        "CREATE STREAM lone (v BIGINT) WITH (kafka_topic='lone', value_format='JSON', partitions=1, replicas=1);";
-    sql.execute(&format!("{create} INSERT INTO lone VALUES (1);")).await.expect("a stream");
-    let node = crate::cluster::leader(&cluster.bootstrap(), "lone", 0, None).await;
-    let mut remote = Sql::new(cluster.http_address(node % 3 + 1));
-    super::expect_rows(&remote, "SELECT v FROM lone;", json!([[1]])).await;
-    let mut query = start(&mut remote, "SELECT v FROM lone EMIT CHANGES START FROM EARLIEST;").await;
-    assert_eq!(next_cell(&mut query).await, Ok(json!(1)));
-    sql.execute("INSERT INTO lone VALUES (2);").await.expect("a row");
-    assert_eq!(next_cell(&mut query).await, Ok(json!(2)));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs strace and permission to trace"]
 async fn a_statement_sees_those_that_other_brokers_ran_before_or_warns() {
     if skip_unless_leat("a_statement_sees_those_that_other_brokers_ran_before_or_warns") {

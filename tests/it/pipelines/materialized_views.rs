@@ -1,10 +1,10 @@
-//! The life of a materialized view, and the statements that need feature level 5.
+//! The life of a materialized view, and the views of earlier releases.
 
 use leat_client::sql::Sql;
 use serde_json::json;
 
 use super::{Fixture, expect_rows};
-use crate::harness::{Cluster, skip_unless_leat};
+use crate::harness::skip_unless_leat;
 
 const DESKS: &str = "CREATE TABLE desks (id INT PRIMARY KEY, room INT, label STRING)
     WITH (kafka_topic='desks', format='JSON', partitions=2, dialect='standard');
@@ -43,66 +43,29 @@ async fn a_materialized_view_never_has_the_rows_of_a_predecessor() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_new_is_stored_below_feature_level_5() {
-    if skip_unless_leat("nothing_new_is_stored_below_feature_level_5") {
+async fn a_replacement_keeps_the_sql_of_an_earlier_release() {
+    if skip_unless_leat("a_replacement_keeps_the_sql_of_an_earlier_release") {
         return;
     }
-    let mut cluster = Cluster::of(crate::released::archive::unpack("be43a59", "three"), 3, &[]);
-    cluster.restart_all();
-    let mut sql = Sql::new(cluster.http_address(1));
-    sql.execute(DESKS).await.expect("a table");
-    for query in [
-        "SELECT id, SPLIT_PART(label, ',', 1) AS part FROM desks",
-        "SELECT id, SPLIT_PART('a,b', ',', 1) AS folded FROM desks",
-        "SELECT id, DATE '2024-02-28' + room AS due FROM desks",
-        "SELECT room, MEDIAN(id) AS middle FROM desks GROUP BY room",
-        "SELECT room, SUM(DISTINCT id) AS total FROM desks GROUP BY room",
-        "SELECT room, COUNT(*) AS n FROM desks GROUP BY ROLLUP (room)",
-        "SELECT DISTINCT ON (room) room, id FROM desks ORDER BY room, id",
-        "SELECT id FROM desks WHERE id = 1 OR room IN (SELECT id FROM desks)",
-        "SELECT id, room + 1 AS above, above * 2 AS twice FROM desks",
-        "SELECT room, COUNT(desks.*) AS n FROM desks GROUP BY room",
-        "SELECT room, MAX(ARRAY[id]) AS highest FROM desks GROUP BY room",
-        "SELECT id, n FROM desks, (VALUES (1)) AS v (n)",
-    ] {
-        sql.execute(query).await.expect("a query stores nothing");
-        for kind in ["TABLE", "VIEW"] {
-            expect_error(&mut sql, &format!("CREATE {kind} newer AS {query}"), "5, and the cluster is at 4").await;
-        }
-    }
-    for statement in [
-        "CREATE MATERIALIZED VIEW newer AS SELECT id FROM desks",
-        "CREATE TABLE newer AS SELECT room FROM desks UNION ALL SELECT id FROM desks",
-        "CREATE STREAM newer (a STRING, b AS SPLIT_PART(a, ',', 1)) WITH (kafka_topic='desks', value_format='JSON')",
-        "CREATE STREAM newer (a STRING) WITH (kafka_topic='desks', value_format='JSON', dialect='postgresql')",
-        "CREATE STREAM newer (a STRING) WITH (kafka_topic='desks', value_format='JSON', dialect='ksql')",
-        "CREATE STREAM newer (a ARRAY<INTERVAL>) WITH (kafka_topic='desks', value_format='JSON')",
-        "CREATE STREAM moves (n INT) WITH (kafka_topic='moves', value_format='JSON', partitions=1);
-         CREATE STREAM newer AS SELECT * FROM moves MATCH_RECOGNIZE (ORDER BY ROWTIME MEASURES a.n AS n PATTERN (a) DEFINE a AS n > 0)",
-        "CREATE VIEW newer AS SELECT * FROM moves MATCH_RECOGNIZE (ORDER BY ROWTIME MEASURES a.n AS n PATTERN (a) DEFINE a AS n > 0)",
-        "CREATE FUNCTION newer() RETURNS INT RETURN 1",
-        "CREATE TYPE newer AS INTERVAL",
-        "SET 'dialect' = 'flink'; CREATE TABLE newer AS SELECT id, room FROM desks",
-    ] {
-        expect_error(&mut Sql::new(cluster.http_address(1)), statement, "5, and the cluster is at 4").await;
-    }
-    let released = "CREATE TABLE older AS SELECT room, SUM(id * 2) AS total FROM desks GROUP BY room";
-    sql.execute(released).await.expect("a statement of the release");
-    expect_rows(&sql, "SELECT * FROM older", json!([[7, 6], [null, 6]])).await;
+    let mut fixture = Fixture::new().await;
 
     let repeated = "CREATE OR REPLACE VIEW halves AS SELECT id, room, id / 2 AS half, id * 1.5 AS price FROM desks;
         CREATE OR REPLACE TABLE spread AS SELECT room, COUNT(DISTINCT half) AS n, AVG(price) AS mean,
             HISTOGRAM(CAST(half AS STRING)) AS counts FROM halves GROUP BY room;";
-    sql.execute(repeated).await.expect("statements of the release");
-    let registry = crate::harness::Registry::at(cluster.http_address(1).parse().expect("an address"));
-    let edition = json!({ "schemaType": "PROTOBUF", "schema": "edition = '2023'; message M { int32 a = 1; }" });
-    assert_eq!(registry.try_register("edition", &edition), Err(42201));
-    crate::harness::wait_until("the level", || {
-        !crate::features::update_feature_level(&mut cluster.connect(1), 5, false).error_code.is_err()
-    });
-    sql.execute(repeated).await.expect("they keep their plans");
-    registry.try_register("edition", &edition).expect("an id");
-    expect_rows(&sql, "SELECT n, TYPEOF(mean) FROM spread WHERE room = 7", json!([[2, "DECIMAL(38, 6)"]])).await;
+    fixture.execute(&format!("DEFINE released_plans = 'true'; {DESKS} {repeated} UNDEFINE released_plans;")).await;
+    fixture.execute(repeated).await;
+    expect_rows(&fixture.sql, "SELECT n, TYPEOF(mean) FROM spread WHERE room = 7", json!([[2, "DECIMAL(38, 6)"]]))
+        .await;
+    // Brokers of 0.4.0 could not compile these with the edition that they inherit.
+    for query in [
+        "SELECT room, MEDIAN(id) AS middle FROM desks GROUP BY room",
+        "SELECT room, COUNT(*) AS n FROM desks GROUP BY ROLLUP (room)",
+        "SELECT DISTINCT ON (room) room, id FROM desks ORDER BY room, id",
+        "SELECT id FROM desks WHERE id = 1 OR room IN (SELECT id FROM desks)",
+    ] {
+        let replace = format!("CREATE OR REPLACE TABLE spread AS {query}");
+        expect_error(&mut fixture.sql, &replace, "an earlier release: start anew").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -96,27 +96,3 @@ async fn replicas_with_different_segments_start_at_the_same_entry() {
     send(&producer, true).await;
     expect_rows(&sql, "SELECT n FROM windows", json!([[2]])).await;
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_start_after_deleted_records_is_reported_below_feature_level_5() {
-    if skip_unless_leat("a_start_after_deleted_records_is_reported_below_feature_level_5") {
-        return;
-    }
-    let mut cluster = Cluster::of(crate::released::archive::unpack("be43a59", "three"), 3, &[]);
-    cluster.restart_all();
-    let (cluster, mut sql, producer) = start(cluster).await;
-    let is_reported = |pipeline: &str| {
-        let is_warning = |line: &str| line.contains("starts after deleted records") && line.contains(pipeline);
-        (1..=3).any(|node| cluster.log(node).lines().any(is_warning))
-    };
-    send(&producer, true).await;
-    sql.execute(TOTALS).await.expect("a pipeline");
-    send(&producer, true).await;
-    expect_rows(&sql, "SELECT n FROM totals", json!([[2]])).await;
-    sql.execute("DROP TABLE totals DELETE TOPIC").await.expect("no retention hold");
-    delete_before(&cluster, 2);
-    sql.execute(&TOTALS.replace("totals", "later")).await.expect("a pipeline");
-    expect_rows(&sql, "SELECT n FROM later", json!([[1]])).await;
-    wait_until("the warning", || is_reported("later"));
-    assert!(!is_reported("totals"));
-}

@@ -15,7 +15,6 @@ mod call;
 mod error;
 pub mod graph;
 mod linear;
-mod names;
 mod output;
 mod physical;
 mod schema;
@@ -26,7 +25,6 @@ pub mod window;
 pub use self::call::{AggregateCall, Function, Percentile, Statistic};
 pub use self::error::PlanError;
 pub use self::linear::{Aggregate, Body, Emit, Field, Frame, FrameBound, JOINED_SUFFIX, Join, Lag, Over, Plan};
-pub use self::names::StoredNames;
 pub use self::output::{KeySource, Output, Placement};
 pub use self::physical::PhysicalPlan;
 pub use self::schema::{

@@ -31,8 +31,7 @@ impl PipelineState {
             return state;
         }
         if statement.paused {
-            let reason = statement.pause_reason.as_ref().or(reports.pause_reasons.get(&statement.number));
-            return PipelineState::Paused(reason.cloned());
+            return PipelineState::Paused(statement.pause_reason.clone());
         }
         if let Some(reason) = reports.stages_of(statement.number).iter().find_map(|it| it.status.stop_reason.clone()) {
             return PipelineState::Stopped(reason);

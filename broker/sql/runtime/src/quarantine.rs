@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leat_metadata::record::ReasonCode;
-use leat_metadata::{INTEGRITY_LEVEL, Image, Statement};
+use leat_metadata::{Image, Statement};
 use leat_node::server::Server;
 use leat_sql_catalog::Catalog;
 use leat_storage::quarantine::{self, Reasons, abort};
@@ -94,9 +94,7 @@ impl Quarantine {
         let suspects = self.suspects.lock();
         let mut reasons = Reasons::clone(&suspects);
         reasons.extend(self.reasons.borrow().clone());
-        if server.image().level() >= INTEGRITY_LEVEL
-            && let Err(error) = quarantine::save(&server.env, &server.directory, &reasons)
-        {
+        if let Err(error) = quarantine::save(&server.env, &server.directory, &reasons) {
             tracing::warn!(%error, "could not save the list of quarantined pipelines");
         }
     }

@@ -28,7 +28,7 @@ pub async fn read(server: &Server, group: GroupId, offset: i64) -> Result<Option
 }
 
 /// Takes a sample of about `bytes` from the committed records: spread over the partition, or
-/// consecutive ones from an offset. The leader must support feature level 4.
+/// consecutive ones from an offset.
 pub async fn sample(
     server: &Server,
     group: GroupId,

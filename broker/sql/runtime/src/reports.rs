@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use leat_formats::Warning;
 use leat_metadata::record::ReasonCode;
-use leat_metadata::{INTEGRITY_LEVEL, PipelineTopicIds, SQL_REVISION_LEVEL, Statement};
+use leat_metadata::{PipelineTopicIds, SQL_REVISION_LEVEL, Statement};
 use leat_operators::stage::{MergeCounts, SourceCounts};
 use leat_pipeline::operator::OperatorId;
 use leat_plan::Stage;
@@ -44,8 +44,6 @@ pub struct Reports {
     /// The live nodes that did not respond.
     pub unresponsive: Vec<i32>,
     pub(crate) stalls: BTreeMap<u64, String>,
-    /// Only of this node.
-    pub(crate) pause_reasons: BTreeMap<u64, String>,
     /// One for each node, and each pipeline or savepoint.
     usage: Vec<PipelineUsage>,
 }
@@ -70,7 +68,6 @@ impl Reports {
         for (number, reason) in stops.chain(reports.stalls.iter_mut().map(|(number, reason)| (*number, reason))) {
             pipelines.holds.append_warning(&pipelines.server, number, reason);
         }
-        reports.pause_reasons.clone_from(&board.pause_reasons.lock());
         reports.stages.sort_by_key(|report| report.id);
         reports
     }
@@ -183,14 +180,7 @@ fn local_report(server: &Server, topics: &PipelineTopicIds, id: OperatorId, stat
 pub fn handle_request(pipelines: &Pipelines, request: StagesRequest) -> PeerResponse {
     let Reports { stages, usage, stalls, .. } = Reports::local(pipelines, request.pipeline);
     let level = pipelines.server.image().level();
-    let mut response = Stages { stages: stages.iter().map(|it| to_wire(it, level)).collect(), usage, stalls };
-    if level < INTEGRITY_LEVEL {
-        for stage in &mut response.stages {
-            stage.records_by_writer.clear();
-            (stage.lacks_counts, stage.awaits_transaction) = (false, false);
-        }
-        response = Stages { stages: response.stages, ..Stages::default() };
-    }
+    let response = Stages { stages: stages.iter().map(|it| to_wire(it, level)).collect(), usage, stalls };
     PeerResponse { index: 0, body: response.encode_to_vec().into() }
 }
 
@@ -207,12 +197,7 @@ fn to_wire(report: &StageReport, level: u32) -> ReportedStage {
         delivered_offset: status.delivered_offset,
         lag: *lag,
         awaits_transaction: *awaits_transaction,
-        // Brokers of the previous release expect exactly seven counts, and have no count of failed
-        // rows.
-        row_counters: [rows, applied, late, filtered, rejected, assigned, window_late]
-            .into_iter()
-            .chain((failed > 0).then_some(failed))
-            .collect(),
+        row_counters: vec![rows, applied, late, filtered, rejected, assigned, window_late, failed],
         merge_counters: vec![merge_counts.rows, merge_counts.aggregated, merge_counts.closed, merge_counts.filtered],
         open_windows: status.open_windows as u64,
         lacks_counts: status.lacks_counts,
@@ -220,10 +205,9 @@ fn to_wire(report: &StageReport, level: u32) -> ReportedStage {
         spilled_bytes: status.spilled_bytes,
         stop_reason: status.stop_reason.clone(),
         stop_code: (level >= SQL_REVISION_LEVEL).then_some(status.stop_code.into()),
-        nodes: status.node_counts.iter().map(|node| node_to_wire(*node, level >= INTEGRITY_LEVEL)).collect(),
+        nodes: status.node_counts.iter().copied().map(node_to_wire).collect(),
         output_watermark: status.output_watermark,
         generation: status.generation,
-        // Below feature level 4 no stage has nodes or an output watermark, and nothing new is sent.
         delivered_watermark: (!status.node_counts.is_empty() || status.output_watermark.is_some())
             .then_some(status.delivered_watermark),
         warnings: status.warnings.iter().map(Warning::encode).collect(),
@@ -231,8 +215,8 @@ fn to_wire(report: &StageReport, level: u32) -> ReportedStage {
     }
 }
 
-fn node_to_wire((node, mut counts): (NodeId, NodeCounts), has_unstored_counts: bool) -> ReportedNode {
-    let unstored = [counts.ties, counts.largest_record_bytes].into_iter().filter(|_| has_unstored_counts);
+fn node_to_wire((node, mut counts): (NodeId, NodeCounts)) -> ReportedNode {
+    let unstored = [counts.ties, counts.largest_record_bytes];
     ReportedNode { node: node as u64, counters: counts.values_mut().map(|count| *count).chain(unstored).collect() }
 }
 

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use leat_metadata::{INTEGRITY_LEVEL, Image};
+use leat_metadata::Image;
 use leat_node::server::Server;
 use leat_pipeline::operator::Role;
 use leat_plan::{PhysicalPlan, Source, Stage, StartPosition};
@@ -65,13 +65,12 @@ impl PartitionOrigin {
         match settings.and_then(|settings| settings.get(SETTING)?.split(';').nth(source)) {
             _ if pipeline.savepoint != 0 => PartitionOrigin::Added,
             Some(item) => PartitionOrigin::parse(item, role.partition),
-            // The pipeline is older than the feature level. Its side topics were created with as many
+            // The pipeline is older than this setting. Its side topics were created with as many
             // partitions as its first source had.
             None if role.stage == Stage::Source && role.partition < pipeline.side_partitions => {
                 PartitionOrigin::Initial(None)
             }
-            None if image.level() >= INTEGRITY_LEVEL => PartitionOrigin::Added,
-            None => PartitionOrigin::Initial(None),
+            None => PartitionOrigin::Added,
         }
     }
 

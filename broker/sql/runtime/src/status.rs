@@ -46,7 +46,7 @@ pub struct StageStatus {
     pub(crate) is_behind: bool,
     /// Known only on the node that runs the stage.
     pub(crate) senders: Vec<Senders>,
-    /// The generation (plan version) that the stage runs; `None` below feature level 4.
+    /// The generation (plan version) that the stage runs, if it has started.
     pub generation: Option<u32>,
     /// Why the stage has stopped, if it has.
     pub stop_reason: Option<String>,
@@ -81,8 +81,6 @@ pub(crate) struct StatusBoard {
     pub(crate) stalls: Mutex<BTreeMap<u64, String>>,
     /// When each stage last waited for its owner's quota, with a reason if that wait is a stall.
     pub(crate) throttles: Mutex<BTreeMap<OperatorId, (Instant, Option<String>)>>,
-    /// Why this node has paused pipelines, if the metadata could not store that.
-    pub(crate) pause_reasons: Mutex<BTreeMap<u64, String>>,
     /// The cluster's reports of some pipelines, and when they were requested.
     pub(crate) cached_reports: Mutex<BTreeMap<u64, (Instant, Arc<Reports>)>>,
     /// Why the writes of a stage wait, and until when that report is valid.

@@ -1,18 +1,17 @@
 //! `RESUME name FORCE`. The decision is committed to the log of every stage, so it covers the
 //! rollbacks that have happened, and no later one.
 
+use leat_metadata::Kind;
 use leat_metadata::record::PipelinePaused;
-use leat_metadata::{INTEGRITY_LEVEL, Kind};
 use leat_node::server::Server;
 use leat_pipeline::operator::Control;
 use leat_plan::JOINED_SUFFIX;
 use leat_sql_runtime::{Catalog, CatalogEntry, punctuate};
 use leat_storage::GroupId;
 
-use super::{Event, EventSender, Failure, ScriptError, control, settings, stored};
+use super::{Event, EventSender, Failure, ScriptError, control, stored};
 
 pub(super) async fn run(server: &Server, catalog: &Catalog, name: &str, out: &EventSender) -> Result<(), ScriptError> {
-    settings::require_feature_level(server, INTEGRITY_LEVEL, "RESUME ... FORCE")?;
     let entry = catalog.pipeline_or_view(name)?;
     let name = &entry.statement.name;
     let upstream_join = catalog.pipeline(&format!("{name}{JOINED_SUFFIX}")).ok();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use leat_admin::authentication::Session;
 use leat_authorizer::{can_use_sql, is_authorization_enabled};
 use leat_metadata::acl::{Caller, Operation, Resource};
-use leat_metadata::{ACLS_AND_QUOTAS_LEVEL, ErrorKind, Statement};
+use leat_metadata::{ErrorKind, Statement};
 use leat_planner::compile::Action;
 use leat_planner::sql::{self, ConnectorStatement, FunctionStatement, Show, StatementKind};
 use leat_sql_catalog::{
@@ -47,8 +47,7 @@ impl SqlAuthorizer<'_> {
     /// The owner to store with a new statement. `None` without ACLs, so that existing pipelines
     /// keep running once ACLs are enabled.
     pub(super) fn owner(&self) -> Option<Caller> {
-        let has_acls =
-            is_authorization_enabled(&self.server.config()) && self.server.image().level() >= ACLS_AND_QUOTAS_LEVEL;
+        let has_acls = is_authorization_enabled(&self.server.config());
         let client = self.session.caller().client();
         has_acls.then(|| Caller { principal: client.principal.to_owned(), host: client.host })
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leat_metadata::record::PipelinePaused;
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Kind, OWNERSHIP_LEVEL, Topic};
+use leat_metadata::{ErrorKind, Kind, OWNERSHIP_LEVEL, Topic};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
 use leat_pipeline::operator::{Advance, Control};
@@ -58,11 +58,10 @@ pub(super) async fn resume(
             }
         }
         let (name, state) = (&entry.statement.name, PipelineState::of(server, entry, &reports));
-        let restarts = matches!(state, PipelineState::Stopped(_)) && server.image().level() >= INTEGRITY_LEVEL;
+        let restarts = matches!(state, PipelineState::Stopped(_));
         change(server, entry, PipelinePaused { restarts, ..PipelinePaused::default() }).await?;
         let notice = match state {
             PipelineState::Running | PipelineState::Paused(None) => None,
-            PipelineState::Stopped(_) if !restarts => Some(format!("is {state}. To restart it, PAUSE it first")),
             PipelineState::Stalled(_) => Some(state.predicate()),
             _ => Some(format!("was {state}. It stops again if the cause remains")),
         };

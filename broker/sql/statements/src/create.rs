@@ -173,7 +173,7 @@ impl NewPipeline {
             self.rescale(pipelines, stored, has_same_output, &mut notices, out).await;
         }
         out.send_notices(notices).await?;
-        progress::wait_for_start_positions(pipelines, name, out).await?;
+        progress::report_unknown_start(pipelines, name, out).await?;
         warn_if_shorter_retention(server, self.create_as.source_topic(), topic, out).await?;
         out.send_notices(pipeline_topics::warnings(server, name)).await?;
         if server.image().statement(name).is_some_and(|statement| statement.paused) {
@@ -249,7 +249,7 @@ pub(super) async fn insert(
     let options = TopicOptions { replicas: None, retention_ms, side_output_prefix: &output };
     pipeline_topics::create_and_store(pipelines, out.caller(), vec![(record, &plan)], options).await?;
     savepoint::wait_until_restored(server, &name).await;
-    progress::wait_for_start_positions(pipelines, &name, out).await?;
+    progress::report_unknown_start(pipelines, &name, out).await?;
     warn_if_shorter_retention(server, &source, &output, out).await?;
     out.send_notices(pipeline_topics::warnings(server, &name)).await?;
     out.send(Event::Done(format!("Pipeline {name} is running and appends to {into}."))).await

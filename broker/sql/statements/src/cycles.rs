@@ -2,7 +2,7 @@
 //! the runtime limits cycles instead of this module rejecting them.
 
 use leat_metadata::record::ReasonCode;
-use leat_metadata::{INTEGRITY_LEVEL, Image, Record};
+use leat_metadata::{Image, Record};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::NodeKind;
@@ -18,12 +18,8 @@ pub(super) fn warning(server: &Server, name: &str) -> Option<String> {
         1 => "it reads its own output".to_owned(),
         count => format!("{count} pipelines feed each other"),
     };
-    let limit = if image.level() >= INTEGRITY_LEVEL {
-        let ratio = server.config().leat_pipeline_feedback_ratio;
-        format!("The cycle is paused if it feeds back more than {ratio} records for each one that enters it")
-    } else {
-        format!("Below feature level {INTEGRITY_LEVEL}, nothing stops records that circulate forever")
-    };
+    let ratio = server.config().leat_pipeline_feedback_ratio;
+    let limit = format!("The cycle is paused if it feeds back more than {ratio} records for each one that enters it");
     Some(format!("Warning: pipeline {name} closes a cycle of topics: {path}. {limit}."))
 }
 

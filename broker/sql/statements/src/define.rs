@@ -13,7 +13,7 @@ use super::authorization::SqlAuthorizer;
 use super::readers::{self, Readers};
 use super::stored::{StoredStatement, commit, store};
 use super::topics::{self, new_topic};
-use super::{Event, EventSender, Failure, ScriptError, progress, settings, views};
+use super::{Event, EventSender, Failure, ScriptError, progress, views};
 
 /// Defines a stream or a table over a topic.
 pub(super) async fn create_source(
@@ -98,7 +98,7 @@ pub(super) async fn create_view(
         };
         out.send(Event::Notice(notice)).await?;
     }
-    progress::wait_for_start_positions(pipelines, name, out).await?;
+    progress::report_unknown_start(pipelines, name, out).await?;
     out.send_created(format!("View {name} is created."), definition.dialect).await
 }
 
@@ -148,7 +148,6 @@ pub(super) async fn create_type(
     if exists {
         return out.send(Event::Done(format!("Type {name} already exists."))).await;
     }
-    settings::require_feature_level(&pipelines.server, leat_metadata::SQL_SEMANTICS_V2_LEVEL, "CREATE TYPE")?;
     // Statements that use the type are stored with its SQL text, so that text must parse back to
     // the same type.
     let plain = data_type.data_type();

@@ -3,7 +3,7 @@
 
 use leat_config::Overrides;
 use leat_metadata::record::{StatementDropped, StatementStored, TopicRole};
-use leat_metadata::{ErrorKind, Kind, Record, SQL_SEMANTICS_V2_LEVEL, Statement};
+use leat_metadata::{ErrorKind, Kind, Record, Statement};
 use leat_node::server::Server;
 use leat_planner::compile::{
     Definition, ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, MATERIALIZED_SETTING, RULES_SETTING, Session,
@@ -211,11 +211,6 @@ async fn replace_by_successor(
 /// What remains of a terminated pipeline: its view, or else a plain stream or table over its topic,
 /// so that the results can be read, or dropped with the topic.
 fn successor(server: &Server, terminated: &CatalogEntry) -> Option<StatementStored> {
-    // Below this feature level, such a definition would prevent a new pipeline from reusing the
-    // name.
-    if server.image().level() < SQL_SEMANTICS_V2_LEVEL {
-        return None;
-    }
     if !terminated.is_view() {
         return over_its_topic(server, terminated);
     }

@@ -15,6 +15,7 @@ mod cycles;
 mod define;
 mod dialects;
 mod drop;
+mod edition;
 mod event_sender;
 mod explain;
 mod failure;
@@ -70,7 +71,7 @@ use leat_admin::Meter;
 use leat_admin::authentication::Session;
 use leat_config::Overrides;
 use leat_plan::graph::SortKey;
-use leat_planner::compile::{self, Action, Compiled, RULES_SETTING};
+use leat_planner::compile::{self, Action, Compiled};
 use leat_planner::sql::{self, Show};
 use leat_values::value::Value;
 use serde_json::{Value as Json, json};
@@ -297,7 +298,7 @@ async fn execute_script(
     let server = &pipelines.server;
     check_size(&script.text)?;
     catch_up(pipelines, out).await?;
-    settings::check_rules(server, script.settings.get(RULES_SETTING))?;
+    edition::check_rules(&script.settings)?;
     settings::check_dialect(&script.settings)?;
     for notice in settings::unknown_settings(&script.settings) {
         out.send(Event::Notice(notice)).await?;
@@ -421,9 +422,6 @@ async fn execute_statements(
             catalog = visible_catalog();
         }
         if let Action::Set { name, value } = action {
-            if name == RULES_SETTING {
-                settings::check_rules(server, value.as_ref())?;
-            }
             settings::set(&mut settings, &name, value.as_ref());
             out.send(Event::Setting(name, value)).await?;
             continue;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use leat_admin::Caller;
 use leat_metadata::record::{StatementStored, TopicRole};
 use leat_metadata::topics::{CREATED_PARTITIONS_MAX, NewTopic};
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, PipelineTopicIds, Topic};
+use leat_metadata::{ErrorKind, Image, PipelineTopicIds, Topic};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::JOINED_SUFFIX;
@@ -96,15 +96,15 @@ async fn is_foreign(server: &Server, image: &Image, topic: &Topic) -> Option<boo
 /// Whether a topic with the name of a side output belongs to SQL, which may then delete it.
 pub(super) async fn is_side_output(server: &Server, image: &Image, topic: &Topic) -> bool {
     // The role of a topic from before feature level 5 is inferred, so the records count too.
-    !is_adopted(image, topic)
+    !is_adopted(topic)
         && progress::end_offsets(server, topic.id, 0..topic.partition_count(), Instant::now() + LEADER_TIMEOUT)
             .await
             .is_ok()
         && is_foreign(server, image, topic).await == Some(false)
 }
 
-fn is_adopted(image: &Image, topic: &Topic) -> bool {
-    image.level() >= INTEGRITY_LEVEL && topic.role != TopicRole::SideOutput
+fn is_adopted(topic: &Topic) -> bool {
+    topic.role != TopicRole::SideOutput
 }
 
 /// The warnings about the topics of a stored pipeline.
@@ -112,7 +112,7 @@ pub(super) fn warnings(server: &Server, name: &str) -> Vec<String> {
     let (image, mut warnings) = (server.image(), Vec::from_iter(cycles::warning(server, name)));
     let Some(topics) = image.statement(name).and_then(|it| it.topics.as_ref()) else { return warnings };
     for (id, kind) in [(topics.late, "late"), (topics.rejected, "rejected")] {
-        if let Some(topic) = id.and_then(|id| image.topic_by_id(id)).filter(|topic| is_adopted(&image, topic)) {
+        if let Some(topic) = id.and_then(|id| image.topic_by_id(id)).filter(|topic| is_adopted(topic)) {
             warnings.push(format!(
                 "Topic {} existed before, and now also gets the {kind} rows of {name}. If an application uses it, \
                  choose another name for the output.",

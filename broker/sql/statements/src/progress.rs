@@ -91,16 +91,13 @@ pub(super) async fn wait_until_ended(pipelines: &Pipelines, number: u64) {
     }
 }
 
-/// Waits until a new pipeline and its upstream join have committed their start positions, if those
-/// are the latest offsets. Below feature level 5, each task finds the end of its partition when it
-/// starts, and skips what was written until then. Sends a notice on a timeout.
-pub(super) async fn wait_for_start_positions(
+/// Sends a notice if a new pipeline, or its upstream join, starts at an end that is not known yet.
+pub(super) async fn report_unknown_start(
     pipelines: &Pipelines,
     name: &str,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
-    let (catalog, join_name) = (pipelines.catalog(&pipelines.server.image()), format!("{name}{JOINED_SUFFIX}"));
-    let image = pipelines.server.image();
+    let (image, join_name) = (pipelines.server.image(), format!("{name}{JOINED_SUFFIX}"));
     let is_unknown = |name: &str| {
         let offsets = image.statement(name).and_then(|statement| statement.settings.get(start_offsets::SETTING));
         offsets.is_some_and(|offsets| start_offsets::has_unknown_offset(offsets))
@@ -114,20 +111,7 @@ pub(super) async fn wait_for_start_positions(
         );
         out.send(Event::Notice(notice)).await?;
     }
-    let names: Vec<String> = (catalog.all_including_hidden())
-        .filter(|entry| [name, &join_name].contains(&entry.statement.name.as_str()))
-        .filter(|entry| entry.statement.topics.is_some() && entry.plan.as_ref().is_some_and(starts_at_latest))
-        .filter(|entry| !entry.statement.settings.contains_key(start_offsets::SETTING))
-        .map(|entry| entry.statement.name.clone())
-        .collect();
-    if wait_until_switched(pipelines, &names).await {
-        return Ok(());
-    }
-    out.send(Event::Notice(format!(
-        "Pipeline {name} has not started on every partition within {SWITCH_TIMEOUT:?}, for example because one has no \
-         leader. It skips the records that are written to such a partition until it starts there."
-    )))
-    .await
+    Ok(())
 }
 
 pub(super) fn starts_at_latest(plan: &PhysicalPlan) -> bool {

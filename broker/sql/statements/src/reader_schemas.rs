@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use leat_admin::Caller;
 use leat_config::Overrides;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::server::Server;
 use leat_plan::Source;
 use leat_planner::compile::{self, Action, Definition, READER_SETTING_PREFIX, Session, SubjectVersions, Subjects};
@@ -56,9 +55,6 @@ pub(super) async fn of_declaration(
     definition: &Definition,
     is_altered: bool,
 ) -> Vec<(String, String)> {
-    if server.image().level() < INTEGRITY_LEVEL {
-        return Vec::new();
-    }
     let versions = ImageVersions::for_author(server, caller, definition).await;
     versions.map_or_else(Vec::new, |it| compile::declared_readers(definition, &catalog.definitions, is_altered, &it))
 }

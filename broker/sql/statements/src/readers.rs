@@ -4,7 +4,7 @@
 use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_metadata::record::StatementStored;
-use leat_metadata::{INTEGRITY_LEVEL, Record, Statement};
+use leat_metadata::{Record, Statement};
 use leat_plan::{ColumnOrigin, Encoding, Format, PhysicalPlan};
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX};
 use leat_sql_catalog::recompile;
@@ -136,8 +136,7 @@ async fn followers(
         return Err(conflict(format!("{name} would depend on itself, or on a newer statement: {error}")));
     }
     let [old_definition, new_definition] = [&before, &after].map(|it| it.definitions.get(name));
-    let has_level = server.image().level() >= INTEGRITY_LEVEL;
-    let gains_columns = has_level && old_definition.zip(new_definition).is_some_and(only_gains_columns);
+    let gains_columns = old_definition.zip(new_definition).is_some_and(only_gains_columns);
     let (mut graphs, mut notices) =
         (Vec::new(), Vec::from_iter(old_definition.zip(new_definition).and_then(format_warning)));
     for (reader, recompiled) in affected(&before, &after, old) {

@@ -1,7 +1,7 @@
 //! `CREATE OR REPLACE ... START FROM`: the rows that the replaced pipeline has left in its table.
 
 use leat_config::topic::TopicConfig;
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Topic};
+use leat_metadata::{ErrorKind, Image, Topic};
 use leat_node::server::Server;
 use leat_plan::{PhysicalPlan, StartPosition, TombstonePolicy};
 use leat_protocol::records::BatchHeader;
@@ -28,9 +28,7 @@ pub(super) async fn replaces_all_rows(
         new.definition.is_materialized_view && old.definition().is_some_and(|it| it.is_materialized_view);
     Ok(is_same_view
         || old_output.key_encoding() != output.key_encoding()
-        || (image.level() >= INTEGRITY_LEVEL
-            && is_sole_writer
-            && reads_all_history(server, new.upstream_join.as_ref().unwrap_or(&new.plan)).await?))
+        || (is_sole_writer && reads_all_history(server, new.upstream_join.as_ref().unwrap_or(&new.plan)).await?))
 }
 
 /// Checks that the topic of a materialized view will have only its rows, and that nobody loses any.

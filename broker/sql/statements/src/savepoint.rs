@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leat_admin::Caller;
 use leat_metadata::record::{SavepointDropped, SavepointStarted};
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Kind, Record, Savepoint, StagePartition, Statement};
+use leat_metadata::{ErrorKind, Image, Kind, Record, Savepoint, StagePartition, Statement};
 use leat_operators::stage::Barrier;
 use leat_pipeline::operator::{Control, SavepointBarrier};
 use leat_plan::{PhysicalPlan, Stage, StartPosition};
@@ -19,8 +19,8 @@ use tokio::time::Instant;
 use super::progress::end_offsets;
 use super::replace::{Continuation, conflict, continuation};
 use super::stored::{commit, commit_all};
+use super::topics;
 use super::{Event, EventSender, Failure, ScriptError};
-use super::{settings, topics};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
 use leat_sql_runtime::{Catalog, inputs, punctuate};
@@ -304,11 +304,9 @@ pub(super) fn resolve_start(
     let savepoint_plan = catalog
         .plan_of(&savepoint.pipeline)
         .map_err(|error| incompatible(format!("its original statement does not compile: {error}")))?;
-    let require_level = |change| settings::require_feature_level(server, INTEGRITY_LEVEL, change);
     if let Continuation::Migration(warnings) =
         continuation(&savepoint_plan, plan).map_err(|it| incompatible(it.to_string()))?
     {
-        require_level("a change of the aggregates or stored columns")?;
         notices.extend(warnings);
     }
     let has_same_sources = || {
@@ -326,7 +324,6 @@ pub(super) fn resolve_start(
         if count != saved {
             let reason = format!("its state has {saved} partitions, but the output has {count}");
             plan.graph().ok_or_else(|| incompatible(format!("{reason}; UPGRADE its pipeline, and take another")))?;
-            require_level("another number of partitions than the savepoint has")?;
         }
     }
     Ok(Some(savepoint.clone()))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use leat_config::Overrides;
-use leat_metadata::{INTEGRITY_LEVEL, OWNERSHIP_LEVEL};
+use leat_metadata::OWNERSHIP_LEVEL;
 use leat_node::server::Server;
 use leat_plan::graph::{Graph, NodeKind};
 use leat_plan::{PhysicalPlan, StartPosition};
@@ -19,10 +19,6 @@ pub(super) async fn record(
     settings: &Overrides,
 ) -> Overrides {
     let (image, mut settings) = (server.image(), settings.clone());
-    settings.remove(start_offsets::SETTING);
-    if image.level() < INTEGRITY_LEVEL {
-        return settings;
-    }
     settings.insert(start_offsets::SETTING.to_owned(), start_offsets::capture(server, plan).await);
     if image.level() >= OWNERSHIP_LEVEL {
         settings.insert(declarations::SETTING.to_owned(), declarations::capture(&image, plan));

@@ -120,7 +120,7 @@ pub(super) async fn store_all(pipelines: &Pipelines, mut records: Vec<Record>) -
 /// Gives a new graph, or its next generation, the limits of this broker and of its output topic.
 fn set_limits(server: &Server, record: &mut StatementStored) -> Result<(), optimize::Error> {
     let image = server.image();
-    if record.plan.is_empty() || image.level() < leat_metadata::INTEGRITY_LEVEL {
+    if record.plan.is_empty() {
         return Ok(());
     }
     let mut graph = optimize::decode(&record.plan)?;

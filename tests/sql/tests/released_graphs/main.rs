@@ -141,16 +141,3 @@ fn this_build_stores_the_plans_as_the_release_did() {
         }
     }
 }
-
-#[test]
-fn the_check_for_feature_level_4_knows_every_released_plan_and_no_later_field() {
-    let unknown_name = |graph: &Graph| {
-        let mut names = leat_plan::StoredNames::default();
-        names.add(graph).expect("a stored form");
-        leat_planner::compile::level_4::unknown_name(&names)
-    };
-    for (name, stored) in stored_plans("be43a59") {
-        assert_eq!(unknown_name(&decode(&stored)), None, "{name}");
-        assert!(unknown_name(&Graph { reconciles_tables: true, ..decode(&stored) }).is_some(), "{name}");
-    }
-}

@@ -24,7 +24,6 @@ mod json;
 mod ksql_defaults;
 mod lambda;
 pub mod legacy;
-pub mod level_4;
 mod logical;
 mod named_window;
 mod nested;

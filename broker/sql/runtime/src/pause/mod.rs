@@ -5,21 +5,18 @@ pub(crate) mod released;
 use std::time::Duration;
 
 use leat_metadata::record::{PauseCause, PipelinePaused};
-use leat_metadata::{INTEGRITY_LEVEL, Image, Kind, Record, SQL_REVISION_LEVEL, Statement};
+use leat_metadata::{Image, Kind, Record, SQL_REVISION_LEVEL, Statement};
 
 use crate::Pipelines;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The record that pauses a pipeline; a `number` of 0 matches any. Below feature level 5, the
-/// metadata cannot store the reason.
+/// The record that pauses a pipeline; a `number` of 0 matches any.
 pub fn pause_record(image: &Image, name: &str, number: u64, cause: PauseCause, reason: &str) -> Record {
     let cause = stored_cause(image, cause);
-    let mut record = PipelinePaused { name: name.to_owned(), paused: true, cause, ..PipelinePaused::default() };
-    if image.level() >= INTEGRITY_LEVEL {
-        (record.reason, record.number) = (Some(reason.to_owned()), number);
-    }
-    Kind::PipelinePaused(record).into()
+    let (name, reason) = (name.to_owned(), Some(reason.to_owned()));
+    Kind::PipelinePaused(PipelinePaused { name, number, paused: true, cause, reason, ..PipelinePaused::default() })
+        .into()
 }
 
 /// `None` while some broker may not know causes.
@@ -42,9 +39,6 @@ pub async fn pause(pipelines: &Pipelines, pipeline: u64, cause: PauseCause, reas
         let name = statement.name.as_str();
         match server.commit_records(vec![pause_record(&image, name, pipeline, cause, reason)]).await {
             Ok(_) => {
-                if image.level() < INTEGRITY_LEVEL {
-                    pipelines.status_board.pause_reasons.lock().insert(pipeline, reason.to_owned());
-                }
                 tracing::error!(pipeline = name, reason, "paused a pipeline");
                 return;
             }

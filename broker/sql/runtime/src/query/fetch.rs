@@ -2,19 +2,17 @@
 //! are the same on all replicas.
 
 use bytes::Bytes;
-use leat_metadata::{ApiError, SQL_SEMANTICS_V3_LEVEL};
 use leat_node::partition::Partition;
 use leat_operators::ScanInput;
 use leat_pipeline::operator::{Control, Entry};
-use leat_protocol::ErrorCode;
 use leat_protocol::records::BatchHeader;
-use leat_storage::{GroupId, LogReader};
+use leat_storage::LogReader;
 use prost::Message;
 
 use super::replica::{Precondition, Read, Replica, knows_tail, last_term, unavailable};
 use super::watch::Tail;
 use super::{Operation, READ_BYTES_MAX};
-use crate::{Error, Pipelines, log, records_from};
+use crate::{Error, log};
 
 /// The index of a position that has only an offset. Compacted records have no Raft entries.
 pub(super) const UNKNOWN_INDEX: u64 = 0;
@@ -129,17 +127,6 @@ impl FetchResponse {
         Ok(())
     }
 
-    fn push_records(&mut self, (batches, next_offset): (Vec<Bytes>, i64)) -> Result<(), Error> {
-        self.next.index = UNKNOWN_INDEX;
-        for batch in batches {
-            if !self.next.is_done() {
-                self.push_batch(batch)?;
-            }
-        }
-        self.next.offset = self.next.offset.max(next_offset);
-        Ok(())
-    }
-
     fn read_compacted(
         &mut self,
         partition: &Partition,
@@ -151,7 +138,13 @@ impl FetchResponse {
         log::check_retained(partition, self.next.offset)?;
         // Compaction may have removed a record in favor of one after the query's end.
         self.next.end_offset = self.next.end_offset.max(reader.first_entry()?.1);
-        self.push_records((batches, next_offset))?;
+        self.next.index = UNKNOWN_INDEX;
+        for batch in batches {
+            if !self.next.is_done() {
+                self.push_batch(batch)?;
+            }
+        }
+        self.next.offset = self.next.offset.max(next_offset);
         if self.next.offset >= end_offset {
             self.next.index = first_index;
         }
@@ -219,12 +212,12 @@ impl Read for Fetch {
         self.has_reached_end()
     }
 
-    fn read(&self, Replica { partition, server, .. }: &Replica) -> Result<FetchResponse, Error> {
+    fn read(&self, Replica { partition, .. }: &Replica) -> Result<FetchResponse, Error> {
         log::check_start(partition)?;
         let (tail, offset) = (Tail::of(partition), self.offset.max(partition.log_start()));
         let mut response = FetchResponse::new(Fetch { offset, term: self.term.max(last_term(partition)), ..*self });
         response.deleted_offsets = if self.term > 0 { offset - self.offset } else { 0 };
-        let finish = |response: FetchResponse| match knows_tail(server, partition) {
+        let finish = |response: FetchResponse| match knows_tail(partition) {
             true => Ok(response),
             false if response.next == *self => Err(unavailable("it has no leader")),
             false => Ok(FetchResponse { tail: None, ..response }),
@@ -245,25 +238,5 @@ impl Read for Fetch {
             }
             result => result.and_then(|()| finish(response)),
         }
-    }
-
-    async fn read_records(&self, pipelines: &Pipelines, group: GroupId) -> Result<FetchResponse, Error> {
-        let mut response = FetchResponse::new(*self);
-        let read = records_from(&pipelines.server, group, self.offset).await?;
-        response.tail = read.is_none().then(Tail::default);
-        // The remaining offsets were deleted, hold no records, or follow an open transaction.
-        let read = read.unwrap_or((Vec::new(), if self.is_bounded { self.end_offset } else { self.offset }));
-        // Leaders of earlier releases send aborted records too.
-        let is_transactional = |batch: &Bytes| BatchHeader::parse(batch).is_ok_and(|it| it.is_transactional());
-        if pipelines.server.image().level() < SQL_SEMANTICS_V3_LEVEL && read.0.iter().any(is_transactional) {
-            let message = "below feature level 4, only a broker with a replica can read its transactions; connect to \
-                           one, or finish the upgrade";
-            return Err(ApiError::new(ErrorCode::UNSUPPORTED_VERSION, message).into());
-        }
-        response.push_records(read)?;
-        if response.tail.is_some() {
-            response.next.end_offset = response.next.offset;
-        }
-        Ok(response)
     }
 }

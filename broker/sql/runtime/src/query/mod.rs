@@ -23,7 +23,7 @@ mod watch;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use leat_metadata::{ApiError, INTEGRITY_LEVEL};
+use leat_metadata::ApiError;
 use leat_node::peers::{PeerRequest, PeerResponse};
 use leat_node::server::Server;
 use leat_protocol::ErrorCode;
@@ -86,11 +86,6 @@ enum Operation {
     ConnectorReports(bool),
 }
 
-/// Whether all brokers know [`PeerRequest::Query`].
-fn is_supported(server: &Server) -> bool {
-    server.image().level() >= INTEGRITY_LEVEL
-}
-
 async fn send<R: Message + Default>(server: &Server, node: i32, request: Request) -> Result<R, Error> {
     let (peers, call) = (&server.peers, PeerRequest::Query(request.encode_to_vec().into()));
     let response = match request.group {
@@ -100,7 +95,6 @@ async fn send<R: Message + Default>(server: &Server, node: i32, request: Request
     R::decode(response.body).map_err(Error::ReportEncoding)
 }
 
-/// Connectors exist only at feature levels that have this request.
 pub(crate) async fn connector_reports(server: &Server, node: i32) -> Result<TableReports, Error> {
     send(server, node, Request { group: None, operation: Some(Operation::ConnectorReports(true)) }).await
 }

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use leat_formats::read_records;
 use leat_node::partition::Partition;
 use leat_protocol::records::{BatchHeader, Record};
-use leat_storage::{GroupId, LogReader};
+use leat_storage::LogReader;
 use prost::Message;
 
 use super::key_index::{CACHED_RECORDS_MAX, IndexRecord, IndexUpdate, KeyDecoder, KeyIndexes, LogState, Lookup};
-use super::replica::{self, Precondition, Read, Replica, last_term, unavailable};
+use super::replica::{Precondition, Read, Replica, last_term, unavailable};
 use super::table::{KeyRange, KeyedRecord};
 use super::{Operation, READ_BYTES_MAX};
-use crate::{Error, Pipelines, log, records_from};
+use crate::{Error, log};
 
 /// A read through the index counts as at least this much.
 const RANDOM_READ_BYTES: usize = 1 << 10;
@@ -185,13 +185,6 @@ impl Read for PageRequest {
         }
         let compacted_offset = reader.first_entry()?.1.min(partition.last_stable_offset());
         page.next.end_offset = page.next.end_offset.max(compacted_offset);
-        Ok(page)
-    }
-
-    async fn read_records(&self, pipelines: &Pipelines, group: GroupId) -> Result<Page, Error> {
-        let mut page = Page { records: Vec::new(), next: self.clone() };
-        let read = records_from(&pipelines.server, group, self.offset).await?;
-        replica::with_memory_limit(pipelines.memory.limit_bytes(), || page.scan(read, &mut Indexer::default()))?;
         Ok(page)
     }
 }

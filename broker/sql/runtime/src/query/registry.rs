@@ -6,13 +6,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::join_all;
-use leat_metadata::ApiError;
 use leat_node::clock::now_ms;
-use leat_protocol::ErrorCode;
 use parking_lot::Mutex;
 use prost::Message;
 
-use super::{Operation, Request, is_supported, send};
+use super::{Operation, Request, send};
 use crate::account::Account;
 use crate::{Error, Pipelines};
 
@@ -153,10 +151,6 @@ impl Drop for Registration<'_> {
 }
 
 async fn request(pipelines: &Pipelines, node: i32, operation: Operation) -> Result<QueryReports, Error> {
-    if !is_supported(&pipelines.server) {
-        let message = format!("below feature level 5, only broker {node} itself lists and ends its queries");
-        return Err(ApiError::new(ErrorCode::UNSUPPORTED_VERSION, message).into());
-    }
     send(&pipelines.server, node, Request { group: None, operation: Some(operation) }).await
 }
 

@@ -16,7 +16,7 @@ use leat_values::guard;
 use prost::Message;
 
 use super::key_index::KeyIndexes;
-use super::{Operation, READ_BYTES_MAX, Request, is_supported, peer_account, send};
+use super::{Operation, READ_BYTES_MAX, Request, peer_account, send};
 use crate::account::{Account, Reservation};
 use crate::scheduler::{Interrupted, Priority};
 use crate::{Error, Pipelines, log, tables};
@@ -59,7 +59,6 @@ pub(super) struct Replica {
     pub(super) key_indexes: Arc<KeyIndexes>,
     pub(super) index_bytes_max: usize,
     pub(super) schemas: Schemas,
-    pub(super) server: Arc<Server>,
 }
 
 /// A short read of one partition.
@@ -82,15 +81,11 @@ pub(super) trait Read: Clone + Send + Sync + 'static {
 
     /// Blocks on the disk.
     fn read(&self, replica: &Replica) -> Result<Self::Response, Error>;
-
-    /// Below feature level 5, a leader sends only records.
-    async fn read_records(&self, pipelines: &Pipelines, group: GroupId) -> Result<Self::Response, Error>;
 }
 
-/// Whether a replica's lack of entries means that there are none. Below feature level 5, only a local
-/// replica has the watermarks, so a follower has to do.
-pub(super) fn knows_tail(server: &Server, partition: &Partition) -> bool {
-    is_current(partition) && (partition.is_local_leader() || !is_supported(server))
+/// Whether a replica's lack of entries means that there are none.
+pub(super) fn knows_tail(partition: &Partition) -> bool {
+    partition.state() == State::Open && partition.is_local_leader()
 }
 
 /// Whether a replica is expected to follow its leader closely.
@@ -117,7 +112,7 @@ pub(super) fn cannot_read(topic: &str, group: GroupId, reason: Error) -> Error {
 
 /// Runs a read that decompresses batches. One that is too large fails this read, and not its account,
 /// which may be shared.
-pub(super) fn with_memory_limit<T>(bytes_max: u64, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+fn with_memory_limit<T>(bytes_max: u64, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
     guard::run_with_limit(bytes_max as usize, read).map_err(|_| {
         let message = format!("a batch has more than {bytes_max} bytes when decompressed: raise leat.memory.bytes");
         ApiError::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, message)
@@ -143,7 +138,7 @@ pub(super) async fn read<R: Read>(
     }
     let local = open(server, group).await;
     let leader = server.leader_of(group).map(|it| it.leader).filter(|node| ![NO_LEADER, server.node_id].contains(node));
-    let has_alternative = leader.is_some() && is_supported(server);
+    let has_alternative = leader.is_some();
     if let Some(partition) = local.filter(|it| !has_alternative || (is_current(it) && !request.needs_leader())) {
         match serve(pipelines, account, partition, request, |response| response).await {
             Err(error) if has_alternative && !error.is_remote() => {}
@@ -151,9 +146,6 @@ pub(super) async fn read<R: Read>(
         }
     }
     let leader = leader.ok_or_else(|| unavailable("it has no leader"))?;
-    if !is_supported(server) {
-        return Ok((request.read_records(pipelines, group).await?, leader));
-    }
     let request = Request { group: Some(group.into()), operation: Some(request.clone().into_operation()) };
     let mut response = std::pin::pin!(send::<R::Response>(server, leader, request));
     while server.leader_of(group).is_some_and(|it| it.leader == leader) {
@@ -242,7 +234,6 @@ async fn serve<R: Read, T: Send + 'static>(
         key_indexes: pipelines.queries.key_indexes.clone(),
         index_bytes_max: (pipelines.memory.limit_bytes() / 2).min(INDEX_BYTES_MAX) as usize,
         schemas: pipelines.schemas.clone(),
-        server: pipelines.server.clone(),
     };
     let (request, replica) = (request.clone(), Arc::new(replica));
     let bytes_max = pipelines.memory.limit_bytes();

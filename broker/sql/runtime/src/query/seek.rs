@@ -1,16 +1,13 @@
 //! Finds where a query starts in a partition, and where the log ends at that time.
 
-use leat_formats::read_records;
 use leat_plan::StartPosition;
 use leat_plan::graph::ScanRange;
-use leat_protocol::records::BatchHeader;
-use leat_storage::GroupId;
 use prost::Message;
 
 use super::Operation;
 use super::fetch::{Fetch, UNKNOWN_INDEX};
-use super::replica::{Precondition, Read, Replica, last_term, with_memory_limit};
-use crate::{Error, Pipelines, log, records_from};
+use super::replica::{Precondition, Read, Replica, last_term};
+use crate::{Error, log};
 
 /// Requests the first [`Fetch`] of a query.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -75,23 +72,6 @@ impl Read for Seek {
             // A transaction that began after the query hides nothing that the query has to return.
             (fetch.until_offset, fetch.ends_at_open_transaction) =
                 (unstable_offset, unstable_offset < self.fetch.end_offset);
-        }
-        Ok(fetch)
-    }
-
-    async fn read_records(&self, pipelines: &Pipelines, group: GroupId) -> Result<Fetch, Error> {
-        let mut fetch = Fetch { offset: self.fetch.offset.min(self.fetch.end_offset), ..self.fetch };
-        while let Some(timestamp) = self.start_timestamp.filter(|_| fetch.offset < fetch.end_offset)
-            && let Some((batches, next_offset)) = records_from(&pipelines.server, group, fetch.offset).await?
-        {
-            let has_start = |batch: &[u8]| BatchHeader::parse(batch).is_ok_and(|it| it.max_timestamp >= timestamp);
-            for batch in batches.iter().filter(|batch| has_start(batch)) {
-                let records = with_memory_limit(pipelines.memory.limit_bytes(), || Ok(read_records(batch)?))?;
-                if let Some(first) = records.flatten().find(|it| it.timestamp >= timestamp) {
-                    return Ok(Fetch { offset: first.offset.max(fetch.offset), ..fetch });
-                }
-            }
-            fetch.offset = next_offset;
         }
         Ok(fetch)
     }

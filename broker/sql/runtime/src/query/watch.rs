@@ -11,7 +11,7 @@ use leat_replica::wire::Group;
 use prost::Message;
 
 use super::replica::{RETRY_BACKOFF, knows_tail};
-use super::{Operation, Request, is_supported, send};
+use super::{Operation, Request, send};
 
 /// Well below the timeout of a request between brokers.
 const WAIT_MS_MAX: u64 = 1_000;
@@ -57,9 +57,7 @@ impl Watch {
             return self.serve(server).await;
         }
         let request = Request { group: None, operation: Some(Operation::Watch(self)) };
-        if is_supported(server)
-            && let Ok(response) = send(server, node, request).await
-        {
+        if let Ok(response) = send(server, node, request).await {
             return response;
         }
         tokio::time::sleep(RETRY_BACKOFF).await;
@@ -68,7 +66,7 @@ impl Watch {
 
     pub(super) async fn serve(mut self, server: &Server) -> Watch {
         let replica =
-            |watched: &WatchedPartition| server.partition_of(watched.group.into()).filter(|it| knows_tail(server, it));
+            |watched: &WatchedPartition| server.partition_of(watched.group.into()).filter(|it| knows_tail(it));
         let change = |watched: &WatchedPartition| {
             let unchanged = replica(watched).zip(watched.tail).filter(|(partition, tail)| Tail::of(partition) == *tail);
             async move {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use leat_metadata::record::{PipelinePaused, ReasonCode, SavepointDropped, TopicDeleted};
-use leat_metadata::{INTEGRITY_LEVEL, Image, Kind, Savepoint, Statement};
+use leat_metadata::{Image, Kind, Savepoint, Statement};
 use leat_node::holds::Removal;
 use leat_node::partition::Partition;
 use leat_node::server::Server;
@@ -113,10 +113,9 @@ impl Release<'_> {
             }
             let Some(statement) = image.statements().find(|it| it.number == hold.pipeline) else { continue };
             let mut measurement = self.measure(hold.pipeline, held_offset).await;
-            let waited = match (image.level() >= INTEGRITY_LEVEL, statement.paused) {
-                (false, _) => None,
-                (true, true) => Some(Duration::MAX),
-                (true, false) => self.request_snapshot(hold, held_offset).await,
+            let waited = match statement.paused {
+                true => Some(Duration::MAX),
+                false => self.request_snapshot(hold, held_offset).await,
             };
             is_pending |= waited.is_some_and(|waited| waited < RESPONSE_TIMEOUT);
             if let (Some(waited), Some(measurement)) = (waited, &mut measurement) {

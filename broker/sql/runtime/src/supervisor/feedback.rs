@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use leat_metadata::Image;
 use leat_metadata::record::{PauseCause, ReasonCode};
-use leat_metadata::{INTEGRITY_LEVEL, Image};
 use leat_pipeline::operator::{OperatorId, Role};
 use leat_plan::Stage;
 use leat_protocol::records::BatchHeader;
@@ -142,7 +142,7 @@ pub(super) async fn watch(pipelines: &Pipelines) {
         }
         let mut is_any_running = false;
         for (cycle, bucket) in &mut buckets {
-            if runs(cycle) && image.level() >= INTEGRITY_LEVEL {
+            if runs(cycle) {
                 is_any_running = true;
                 check(pipelines, cycle, bucket).await;
             }

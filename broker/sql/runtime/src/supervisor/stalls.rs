@@ -54,8 +54,6 @@ pub(super) async fn watch(pipelines: &Pipelines) {
             .filter_map(|it| Some((it.number, check(pipelines, &image, it, &previous, &mut waits)?)))
             .collect();
         *pipelines.status_board.stalls.lock() = stalls;
-        let is_paused = |number: u64| image.statements().any(|it| it.number == number && it.paused);
-        pipelines.status_board.pause_reasons.lock().retain(|number, _| is_paused(*number));
         if !running.is_empty() {
             tokio::time::sleep(CHECK_INTERVAL).await;
         } else if metadata_changes.changed().await.is_err() {

@@ -7,7 +7,6 @@ use std::vec::IntoIter;
 
 use leat_operators::stage::{Emission, Target};
 use leat_pipeline::operator::{Control, EmissionRun, Entry, NextAction, Operator, Switch};
-use leat_plan::Stage;
 use leat_storage::GroupId;
 use tokio::sync::Notify;
 
@@ -241,8 +240,7 @@ impl ActiveTask<'_> {
             spilled_bytes: self.operator.spilled_bytes(),
             is_behind: self.pace == Pace::Behind,
             senders: self.operator.senders(),
-            generation: (self.task.server.image().level() >= leat_metadata::SQL_SEMANTICS_V3_LEVEL)
-                .then(|| self.operator.generation()),
+            generation: Some(self.operator.generation()),
             is_delivering: self.deliveries.is_pending(),
             long_steps: self.long_steps,
             clock_ms: self.operator.clock_ms(),
@@ -255,7 +253,7 @@ impl ActiveTask<'_> {
                 .or_else(|| self.store_wait.failure.clone()),
         };
         let StageStatus { watermark, is_behind, output_watermark, last_data_at: last_record_at, .. } = status;
-        let next_index = self.task.confirms_entries().then(|| self.operator.next_index());
+        let next_index = Some(self.operator.next_index());
         self.publish_progress(Some(SourceProgress {
             watermark,
             last_record_at,
@@ -269,14 +267,7 @@ impl ActiveTask<'_> {
     /// Reports this partition's watermarks to the tasks of all nodes.
     fn publish_progress(&self, progress: Option<SourceProgress>) {
         let (task, pipeline) = (self.task, &self.task.role.pipeline);
-        // Below feature level 4, a node takes every report for that of a source stage.
-        if task.role.stage == Stage::Source
-            || task.is_graph()
-            || pipeline.forwards_to_all_partitions()
-            || task.confirms_entries()
-        {
-            task.server.peers.source_watermarks.report(pipeline.number, task.stage_partition(), progress);
-        }
+        task.server.peers.source_watermarks.report(pipeline.number, task.stage_partition(), progress);
     }
 }
 

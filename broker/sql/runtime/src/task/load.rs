@@ -47,7 +47,7 @@ impl Task {
         } else {
             let mut active = self.activate(self.initial_merge_state().await?, Pace::Recovering);
             // This state has the current number of source partitions, which a replay must not change.
-            if !self.is_graph() && self.server.image().level() >= leat_metadata::INTEGRITY_LEVEL {
+            if !self.is_graph() {
                 active.save_snapshot(Vec::new()).await?;
                 active.pace = Pace::Recovering;
             }

@@ -188,7 +188,6 @@ impl Task {
         let segment_bytes = log_config(&self.partition.config(), self.role.partition).segment_bytes;
         let bytes_max = self.server.config().leat_pipeline_base_bytes.saturating_mul(SNAPSHOTS_PER_SEGMENT);
         if self.role.stage == Stage::Merge
-            && self.server.image().level() >= leat_metadata::INTEGRITY_LEVEL
             && let Some(Ok(bytes)) = self.partition.reader().map(|reader| reader.size_bytes())
             && bytes > bytes_max.min(segment_bytes.into())
         {

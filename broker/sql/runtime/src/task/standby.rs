@@ -224,17 +224,9 @@ impl Task {
         Ok(())
     }
 
-    /// Whether leaders report the entries that they have applied.
-    pub(super) fn confirms_entries(&self) -> bool {
-        self.server.image().level() >= leat_metadata::INTEGRITY_LEVEL
-    }
-
     /// A standby applies only the entries before this index, which its leader has survived.
     fn confirmed_end_index(&self) -> u64 {
         let (end_index, reports) = (self.partition.applied() + 1, &self.server.peers.source_watermarks);
-        if !self.confirms_entries() {
-            return end_index;
-        }
         reports.remote_next_index(self.id().pipeline, self.stage_partition()).unwrap_or(0).min(end_index)
     }
 

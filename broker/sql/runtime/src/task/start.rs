@@ -7,7 +7,6 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::clock::now_ms;
 use leat_operators::stage::Target;
 use leat_pipeline::operator::{Control, History, PipelineStart, SourcePartitions};
@@ -46,24 +45,14 @@ impl Task {
             (Some(start), _) => start.clone(),
         };
         let watermark = match origin {
-            PartitionOrigin::Added if self.server.image().level() >= INTEGRITY_LEVEL => {
-                self.announce(self.source_partitions(), Until::Applied, leader_epoch).await?
-            }
-            _ => None,
+            PartitionOrigin::Added => self.announce(self.source_partitions(), Until::Applied, leader_epoch).await?,
+            PartitionOrigin::Initial(_) => None,
         };
         self.partition.wait_for_trims().await;
         let partition = self.partition.clone();
         let offset = self.read_log(Pace::CaughtUp, move || log::start(&partition, &start)).await?;
-        let is_at_log_start = (1..=self.partition.log_start()).contains(&offset);
-        let is_trimmed = is_at_log_start && self.server.image().level() >= INTEGRITY_LEVEL;
+        let is_trimmed = (1..=self.partition.log_start()).contains(&offset);
         let history = self.history_from(offset, is_trimmed);
-        if is_at_log_start && history == History::Whole && self.partition.placement().members().nth(1).is_some() {
-            tracing::warn!(
-                pipeline = role.pipeline.name, partition = %self.partition.dir_name(),
-                "below feature level 5, the replicas of a pipeline that starts after deleted records can have different \
-                 watermarks, and give wrong results after a leader change; create it again after `leat cluster upgrade`"
-            );
-        }
         if is_trimmed && offset == self.partition.high_watermark() {
             // The start entry would otherwise be deleted with the last record.
             Task::wait_for_commit(self.propose_roll()).await?;
@@ -157,14 +146,7 @@ impl ActiveTask<'_> {
             return Ok(());
         }
         self.announced_partitions = count;
-        if task.server.image().level() >= INTEGRITY_LEVEL {
-            task.announce(count, Until::Committed, leader_epoch).await?;
-        } else if task.role.partition == 0 {
-            tracing::warn!(
-                pipeline = task.role.pipeline.name, topic = %task.partition.topic,
-                "a pipeline can miss the first rows of added partitions below feature level 5; see `leat cluster upgrade`"
-            );
-        }
+        task.announce(count, Until::Committed, leader_epoch).await?;
         Ok(())
     }
 }

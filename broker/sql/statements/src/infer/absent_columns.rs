@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use leat_formats::infer::ValueSchema;
-use leat_metadata::SQL_SEMANTICS_V3_LEVEL;
 use leat_plan::{ColumnOrigin, Format, Source};
 use leat_planner::compile::{AbsentColumns, Action, Definition, Dialect, absent_columns};
 use leat_planner::sql;
@@ -32,10 +31,6 @@ pub(crate) async fn report(
     action: &Action,
 ) -> Result<(), ScriptError> {
     let image = cx.server().image();
-    // Leaders of earlier releases take no samples.
-    if image.level() < SQL_SEMANTICS_V3_LEVEL {
-        return Ok(());
-    }
     let checks = match action {
         Action::Define { definition, already_exists: false, .. } => {
             if let Some(versions) = ImageVersions::for_author(cx.server(), cx.out.caller(), definition).await {

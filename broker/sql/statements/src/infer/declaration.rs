@@ -45,7 +45,6 @@ impl Declaration {
         source: &Definition,
         schema: &Schema,
         finds_event_time: bool,
-        has_level_5: bool,
     ) -> Result<Option<Declaration>, Failure> {
         let option = |name: &str| define.settings.iter().find(|it| it.name == name).map(|it| it.value.as_str());
         let has_format = ["value_format", "value.format", "format"].into_iter().any(|name| option(name).is_some());
@@ -55,11 +54,8 @@ impl Declaration {
                 if option("wrap_single_value").is_none() || fields.len() > 1 =>
             {
                 let typed = |(name, guessed): &(String, Type)| match schema.profile.declared_type(name) {
-                    Some(declared) if has_level_5 && source.dialect.is_standard() => (name.clone(), declared),
-                    Some(declared) if has_level_5 => {
-                        (name.clone(), declared.replacing(&Type::Integer, &LogicalType::BigInt))
-                    }
-                    Some(declared) => (name.clone(), declared.map_scalars(&level_4_type)),
+                    Some(declared) if source.dialect.is_standard() => (name.clone(), declared),
+                    Some(declared) => (name.clone(), declared.replacing(&Type::Integer, &LogicalType::BigInt)),
                     // This dialect writes times as integers, which have no room for microseconds.
                     None if source.dialect == Dialect::Ksql => {
                         let in_millis = |scalar: &LogicalType| LogicalType::from(scalar.data_type().in_millis());
@@ -105,16 +101,6 @@ impl Declaration {
             return Ok(None);
         }
         Ok(Some(Declaration { statement: parse(&define.text_with(&columns, &options))?, notice }))
-    }
-}
-
-/// The type with which brokers of feature level 4 read the values of a scalar type.
-fn level_4_type(scalar: &LogicalType) -> LogicalType {
-    match scalar {
-        LogicalType::Interval => LogicalType::BigInt,
-        LogicalType::IntervalMicros => LogicalType::Decimal(19, 3),
-        narrow if narrow.data_type() == Type::Integer => LogicalType::BigInt,
-        other => other.data_type().into(),
     }
 }
 
@@ -205,22 +191,20 @@ pub(crate) async fn add_columns(
             Some(missing) => format!("they cannot be inferred, because {missing}"),
             None => format!("there are no readable records in topic {topic} to infer them from"),
         },
-        Some(InferredSchema { schema, notices }) => {
-            match Declaration::new(define, &source, &schema, false, cx.has_level_5())? {
-                None => format!("they cannot be inferred from the format of the values in topic {topic}"),
-                Some(Declaration { statement, notice }) => {
-                    let has_dialect = define.settings.iter().any(|setting| setting.name == "dialect");
-                    let hint = if source.dialect == Dialect::Ksql && !has_dialect { DIALECT_HINT } else { "" };
-                    let origin =
-                        format!("The columns of {name} are inferred from {} of topic {topic}.{hint}", schema.extent);
-                    cx.out.add_outcome(origin);
-                    for notice in notice.into_iter().chain(notices) {
-                        cx.out.send(Event::Notice(notice)).await?;
-                    }
-                    return Ok(Some(statement));
+        Some(InferredSchema { schema, notices }) => match Declaration::new(define, &source, &schema, false)? {
+            None => format!("they cannot be inferred from the format of the values in topic {topic}"),
+            Some(Declaration { statement, notice }) => {
+                let has_dialect = define.settings.iter().any(|setting| setting.name == "dialect");
+                let hint = if source.dialect == Dialect::Ksql && !has_dialect { DIALECT_HINT } else { "" };
+                let origin =
+                    format!("The columns of {name} are inferred from {} of topic {topic}.{hint}", schema.extent);
+                cx.out.add_outcome(origin);
+                for notice in notice.into_iter().chain(notices) {
+                    cx.out.send(Event::Notice(notice)).await?;
                 }
+                return Ok(Some(statement));
             }
-        }
+        },
     };
     let notice = format!("{name} has no columns: {reason}. List them in parentheses after the name.");
     cx.out.send(Event::Notice(notice)).await.map(|()| None)

@@ -46,14 +46,8 @@ impl<'a> Context<'a> {
         self.authorizer.server
     }
 
-    /// Whether a declaration can have the types of feature level 5. That of a query is not stored.
-    fn has_level_5(self) -> bool {
-        self.server().image().level() >= leat_metadata::INTEGRITY_LEVEL
-            || self.settings.contains_key(leat_planner::compile::ENGINE_SETTING)
-    }
-
-    /// Inference needs the standard dialect, ISO 8601 timestamps, and leaders that take samples.
+    /// Inference needs the standard dialect and ISO 8601 timestamps.
     fn can_infer(self) -> bool {
-        leat_sql_catalog::rules_version(self.settings) >= leat_sql_catalog::GRAPH_RULES_VERSION
+        leat_planner::compile::Corrections::of(self.settings).infers_columns
     }
 }

@@ -66,8 +66,7 @@ pub(super) async fn declare(
     let format = |part: &str, sample: &SchemaSample| {
         let schema_type = match subjects.latest(&format!("{topic}-{part}"))? {
             Some(latest) => Some(latest.schema.schema_type()),
-            None if cx.has_level_5() => sampled_format(&subjects, sample, part == "key")?,
-            None => None,
+            None => sampled_format(&subjects, sample, part == "key")?,
         };
         Ok::<_, Failure>(schema_type.map(|schema_type| match schema_type {
             SchemaType::Avro => "AVRO",

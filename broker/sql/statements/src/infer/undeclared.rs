@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use leat_config::Overrides;
 use leat_formats::infer::ValueSchema;
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, QUALIFIED_NAMES_LEVEL, SQL_SEMANTICS_V3_LEVEL};
+use leat_metadata::{ErrorKind, QUALIFIED_NAMES_LEVEL};
 use leat_planner::compile::{
-    ALIAS_PREFIX, Action, Aliases, Definition, FUNCTION_PREFIX, RULES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin,
+    ALIAS_PREFIX, Action, Aliases, Definition, FUNCTION_PREFIX, TYPE_ORIGIN_SETTING, TypeOrigin,
 };
 use leat_planner::sql::{self, Identifier, Statement, StatementKind};
 use leat_sql_catalog::names::needs_qualified_name;
@@ -69,7 +69,7 @@ impl UndeclaredTopics {
                 }
             }
         }
-        for stream in streams.iter_mut().filter(|_| cx.has_level_5()) {
+        for stream in &mut streams {
             stream.notices.extend(super::debezium::table_notice(&stream.definition));
         }
         for notice in streams.iter().flat_map(|stream| &stream.notices) {
@@ -161,8 +161,7 @@ impl InferredStream {
         let bare =
             declaration::parse(&format!("CREATE STREAM {name} WITH (kafka_topic='{topic}', dialect='standard')"))?;
         let StatementKind::Define(define) = &bare.kind else { return Ok(None) };
-        let Some(Declaration { statement, notice }) =
-            Declaration::new(define, &compile(cx, &bare)?, &schema, true, cx.has_level_5())?
+        let Some(Declaration { statement, notice }) = Declaration::new(define, &compile(cx, &bare)?, &schema, true)?
         else {
             let message = format!(
                 "the values of topic {topic} are neither JSON objects nor text, so no columns can be inferred: \
@@ -272,9 +271,7 @@ fn names_unknown_column(cx: Context<'_>, catalog: &Catalog, statement: &Statemen
 fn stream_settings(cx: Context<'_>) -> Overrides {
     let mut settings = cx.settings.clone();
     settings.retain(|name, _| !name.starts_with(FUNCTION_PREFIX) && !name.starts_with(ALIAS_PREFIX));
-    if cx.server().image().level() >= INTEGRITY_LEVEL {
-        settings.entry("history".to_owned()).or_insert_with(|| "unordered".to_owned());
-    }
+    settings.entry("history".to_owned()).or_insert_with(|| "unordered".to_owned());
     settings
 }
 
@@ -320,11 +317,9 @@ fn undeclared_topics(cx: Context<'_>, catalog: &Catalog, statement: &Statement) 
             };
         };
         if !cx.can_infer() {
-            let remedy = match settings::require_feature_level(cx.server(), SQL_SEMANTICS_V3_LEVEL, "That") {
-                Err(level) => level.message,
-                Ok(()) => format!("That needs SET '{RULES_SETTING}' = '3'"),
-            };
-            let hint = format!("Declare topic {topic} with CREATE STREAM, or have its columns inferred. {remedy}.");
+            let remedy = crate::edition::latest_rules_remedy();
+            let hint =
+                format!("Declare topic {topic} with CREATE STREAM, or have its columns inferred. That needs {remedy}.");
             return Err(unknown().with_hint(&hint));
         }
         if matches!(&statement.kind, StatementKind::CreateAs(create) if create.name.matches(&topic)) {

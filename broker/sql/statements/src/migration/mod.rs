@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use leat_admin::Caller;
 use leat_metadata::record::{PartitionsAdded, SavepointRestored, StatementStored};
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Kind, OUTPUT_RESTORE, Savepoint};
+use leat_metadata::{ErrorKind, Image, Kind, OUTPUT_RESTORE, Savepoint};
 use leat_node::clock::now_ms;
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::NodeKind;
@@ -22,7 +22,7 @@ use leat_sql_runtime::{CatalogEntry, PipelineState, Pipelines, has_fault};
 pub(super) use self::rescale::added_partitions;
 use super::pipeline_topics::{self, TopicOptions};
 use super::stored::{StoredStatement, commit};
-use super::{Failure, boxed, control, savepoint, settings, topics};
+use super::{Failure, boxed, control, savepoint, topics};
 
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -38,7 +38,6 @@ pub(super) async fn check(
     plan: &PhysicalPlan,
 ) -> Result<(), Failure> {
     let (server, name) = (&pipelines.server, &old.statement.name);
-    settings::require_feature_level(server, INTEGRITY_LEVEL, &format!("without START FROM, this change of {name}"))?;
     let (config, image) = (server.config(), server.image());
     let catalog = pipelines.catalog(&image);
     control::require_progress(pipelines, &catalog, name).await?;

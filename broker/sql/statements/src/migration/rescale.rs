@@ -1,9 +1,9 @@
 //! Decides whether the output of a replaced pipeline gets the partitions that its statement asks for.
 
 use leat_admin::Admin;
+use leat_metadata::Topic;
 use leat_metadata::acl::Operation;
 use leat_metadata::record::PartitionsAdded;
-use leat_metadata::{INTEGRITY_LEVEL, Topic};
 use leat_plan::graph::{Graph, NodeKind, SinkKey};
 use leat_plan::{PhysicalPlan, Placement, Source, TombstonePolicy};
 use leat_sql_catalog::AuthContext;
@@ -11,8 +11,8 @@ use leat_sql_runtime::{CatalogEntry, Pipelines};
 use leat_values::expr::Expr;
 
 use crate::create::CreateAs;
+use crate::progress;
 use crate::stored::StoredStatement;
-use crate::{progress, settings};
 
 /// The partitions to add to an existing output. If it keeps another number than the statement names,
 /// a notice says why. `old` is the pipeline whose rows and state remain.
@@ -28,7 +28,6 @@ pub(crate) fn added_partitions(
     let (name, current) = (&topic.name, topic.partition_count());
     let count = new.plan.output().partitions.filter(|count| *count != current)?;
     let plan = || -> Result<PartitionsAdded, String> {
-        settings::require_feature_level(server, INTEGRITY_LEVEL, "rescaling").map_err(|error| error.message)?;
         if count < current {
             return Err(
                 "a topic cannot lose partitions, but a pipeline with a new topic can START FROM SAVEPOINT".into()
@@ -77,8 +76,8 @@ fn check_rescalable(pipelines: &Pipelines, topic: &Topic, old: &CatalogEntry, ne
     };
     match pipelines.catalog(&pipelines.server.image()).pipelines().find(|it| it.plan.iter().any(counts_moved_rows)) {
         Some(reader) => Err(format!(
-            "{} would misread the rows that move, because it reads them as a stream or is planned as before feature \
-             level 5: drop it, and create it again afterwards",
+            "{} would misread the rows that move, because it reads them as a stream or is planned as before release \
+             0.4.0: drop it, and create it again afterwards",
             reader.statement.name
         )),
         None => Ok(()),

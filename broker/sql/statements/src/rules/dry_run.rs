@@ -28,7 +28,7 @@ pub(crate) async fn later_refusals(
     let has_pipeline = script.iter().rev().skip(1).any(|it| matches!(it.kind, StatementKind::CreateAs(_)));
     if !has_pipeline
         || server.config().leat_sql_default_rules.is_some()
-        || settings::default_rules(server) < GRAPH_RULES_VERSION
+        || crate::edition::default_rules(server) < GRAPH_RULES_VERSION
     {
         return refusals;
     }

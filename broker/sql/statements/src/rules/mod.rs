@@ -18,8 +18,8 @@ use leat_planner::sql::{self, Statement, StatementKind};
 use leat_sql_catalog::{GRAPH_RULES_VERSION, query_topics, rules_version, types_of};
 use leat_sql_runtime::{Catalog, CatalogEntry, ORPHANED_SETTING};
 
+use crate::Failure;
 use crate::authorization::SqlAuthorizer;
-use crate::{Failure, settings};
 
 /// How long a query waits for the pipeline of a view, which under version 2 would have been running.
 const VIEW_WAIT: &str = "60 s";
@@ -47,9 +47,9 @@ pub(super) fn is_default(server: &Server, catalog: &Catalog, statement: &Stateme
     !session.contains_key(RULES_SETTING)
         && !session.contains_key(leat_planner::compile::DIALECT_SETTING)
         && server.config().leat_sql_default_rules.is_none()
-        && match settings::inherited_rules(server, catalog, &statement.kind) {
+        && match crate::edition::inherited_rules(server, catalog, &statement.kind) {
             Some(rules) => rules == GRAPH_RULES_VERSION && !has_state(),
-            None => settings::default_rules(server) == GRAPH_RULES_VERSION,
+            None => crate::edition::default_rules(server) == GRAPH_RULES_VERSION,
         }
 }
 

@@ -5,7 +5,6 @@
 
 use leat_admin::Caller;
 use leat_config::Overrides;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::server::Server;
 use leat_plan::{PhysicalPlan, Source};
 use leat_planner::compile::{
@@ -18,7 +17,7 @@ use super::faults;
 use crate::readers::Readers;
 use crate::replace::{self, Continuation};
 use crate::stored::StoredStatement;
-use crate::{EventSender, Failure, ScriptError, boxed, control, progress, reader_schemas, restart, schemas, settings};
+use crate::{EventSender, Failure, ScriptError, boxed, control, progress, reader_schemas, restart, schemas};
 
 /// How the formats of a pipeline would change.
 pub(super) struct Correction<'a> {
@@ -148,9 +147,6 @@ pub(super) async fn run(pipelines: &Pipelines, name: &str, out: &EventSender) ->
     let (server, catalog) = (&pipelines.server, pipelines.catalog(&pipelines.server.image()));
     let entry = catalog.pipeline_or_view(name)?;
     let Some(correction) = Correction::of(server, &catalog, entry) else { return Ok(None) };
-    if let Err(reason) = settings::require_feature_level(server, INTEGRITY_LEVEL, "The correction of its formats") {
-        return out.send_notices(vec![format!("{name} is unchanged. {reason}.")]).await.map(|()| None);
-    }
     let reports = Reports::collect(pipelines, Some(entry.statement.number)).await;
     let faults = faults::find(pipelines, &correction, &reports.stages).await.unwrap_or_default();
     let mut settings = correction.settings.clone();

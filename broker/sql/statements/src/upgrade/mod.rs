@@ -9,7 +9,7 @@ pub(crate) use self::faults::recent_faults;
 
 use leat_config::Overrides;
 use leat_metadata::record::ReasonCode;
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, SQL_SEMANTICS_V2_LEVEL, Statement};
+use leat_metadata::{ErrorKind, Statement};
 use leat_planner::compile::{Action, CONVERTED_ENGINE, ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, RULES_SETTING};
 use leat_planner::sql;
 use leat_sql_catalog::{GRAPH_RULES_VERSION, recompile, rules_version};
@@ -17,7 +17,7 @@ use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, Reports};
 
 use super::create::{CreateAs, NewPipeline};
 use super::stored::StoredStatement;
-use super::{Event, EventSender, Failure, ScriptError, boxed, migration, readers, replace, restart, settings};
+use super::{Event, EventSender, Failure, ScriptError, boxed, migration, readers, replace, restart};
 
 /// The version that `UPGRADE` leads to.
 const TARGET_RULES_VERSION: u32 = 2;
@@ -31,9 +31,8 @@ pub(super) async fn run(
     let server = &pipelines.server;
     let entry = catalog.pipeline_or_view(name)?;
     let (statement, name) = (&entry.statement, &entry.statement.name);
-    settings::require_feature_level(server, SQL_SEMANTICS_V2_LEVEL, "UPGRADE")?;
     let rules = rules_version(&statement.settings);
-    if rules == TARGET_RULES_VERSION && settings::default_rules(server) > rules {
+    if rules == TARGET_RULES_VERSION && crate::edition::default_rules(server) > rules {
         out.send(Event::Notice(format!(
             "Rules version {GRAPH_RULES_VERSION} plans statements differently, and cannot continue with the state of \
              {name}. CREATE OR REPLACE ... START FROM, or a new pipeline, gets that version."
@@ -77,19 +76,20 @@ async fn convert(pipelines: &Pipelines, name: &str, out: &EventSender) -> Result
     let engine = if new_settings.contains_key(ENGINE_SETTING) { GRAPH_ENGINE } else { CONVERTED_ENGINE };
     new_settings.insert(ENGINE_SETTING.to_owned(), engine.to_owned());
     let stored = StoredStatement { settings: &new_settings, ..StoredStatement::of(server, statement) };
-    let plan = settings::require_feature_level(server, INTEGRITY_LEVEL, "a graph").and_then(|()| {
-        match recompile(&statement.text, &new_settings, &catalog.definitions)? {
-            _ if statement.paused && statement.pause_reason.is_none() => {
-                Err(replace::conflict("RESUME it, and repeat UPGRADE"))
+    let plan =
+        recompile(&statement.text, &new_settings, &catalog.definitions).map_err(Failure::from).and_then(|action| {
+            match action {
+                _ if statement.paused && statement.pause_reason.is_none() => {
+                    Err(replace::conflict("RESUME it, and repeat UPGRADE"))
+                }
+                Action::Create { plan, .. } | Action::Insert { plan, .. }
+                    if plan.graph().is_some_and(|graph| graph.is_lowered) && !name.ends_with(JOINED_SUFFIX) =>
+                {
+                    check_readers_unchanged(pipelines, statement, &stored).map(|()| plan)
+                }
+                _ => Err(replace::conflict("no graph writes the same records, so recreate it with START FROM")),
             }
-            Action::Create { plan, .. } | Action::Insert { plan, .. }
-                if plan.graph().is_some_and(|graph| graph.is_lowered) && !name.ends_with(JOINED_SUFFIX) =>
-            {
-                check_readers_unchanged(pipelines, statement, &stored).map(|()| plan)
-            }
-            _ => Err(replace::conflict("no graph writes the same records, so recreate it with START FROM")),
-        }
-    });
+        });
     let plan = match plan {
         Ok(plan) => plan,
         Err(reason) => return out.send(Event::Notice(format!("{name} stays linear: {reason}."))).await.map(|()| false),
@@ -121,7 +121,7 @@ async fn recompute(
     mut settings: Overrides,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
-    settings::mark_new_pipeline(&pipelines.server, &mut settings);
+    crate::edition::mark_new_pipeline(&mut settings);
     let mut action = recompile(&entry.statement.text, &settings, &catalog.definitions)?;
     super::reader_schemas::choose(&pipelines.server, catalog, &mut action, &mut settings);
     restart_from_earliest(pipelines, catalog, entry, settings, out).await

@@ -185,9 +185,9 @@ async fn create_pipeline(
     adopted: Option<Uuid>,
 ) -> Result<(), Failure> {
     let server = &pipelines.server;
-    // The view may be older than the feature level, but its pipeline is new.
+    // The view may be from an earlier release, but its pipeline is new.
     let mut view = view.clone();
-    crate::settings::mark_new_pipeline(server, &mut view.settings);
+    crate::edition::mark_new_pipeline(&mut view.settings);
     let view = &view;
     let mut action = catalog.view_pipeline(view)?;
     // A statement that was stored without an authorizer has no creator, and is unrestricted.
