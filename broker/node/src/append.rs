@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use leat_metadata::{ApiError, INTEGRITY_LEVEL};
+use leat_metadata::ApiError;
 use leat_protocol::ErrorCode;
 use leat_protocol::records::PIPELINE_IDS;
 use leat_protocol::records::{self, BatchHeader};
@@ -54,12 +54,8 @@ pub async fn handle_emit(server: &Server, emit: &Emit) -> Result<u64, ApiError> 
         AppendOutcome::Failed(error) if error.code == ErrorCode::NOT_ENOUGH_REPLICAS && !header.has_producer() => {
             Err(error)
         }
-        // A migration, which needs this level, must know that it is fenced.
-        AppendOutcome::Failed(error)
-            if error.code == ErrorCode::INVALID_PRODUCER_EPOCH && server.image().level() >= INTEGRITY_LEVEL =>
-        {
-            Err(error)
-        }
+        // A migration must know that it is fenced.
+        AppendOutcome::Failed(error) if error.code == ErrorCode::INVALID_PRODUCER_EPOCH => Err(error),
         AppendOutcome::Failed(error) => Err(ApiError { code: ErrorCode::NOT_LEADER_OR_FOLLOWER, ..error }),
     }
 }

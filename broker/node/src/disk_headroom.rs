@@ -1,7 +1,5 @@
 //! The disk space that SQL may use on each broker. The rest is left to producers.
 
-use leat_metadata::INTEGRITY_LEVEL;
-
 use crate::server::Server;
 
 /// However large the volume, SQL leaves at most this much free.
@@ -37,8 +35,6 @@ impl Server {
 
     /// Measures the volume for the next heartbeats.
     pub fn report_disk_headroom(&self) {
-        if self.image().level() >= INTEGRITY_LEVEL {
-            self.peers.set_disk_headroom(self.node_id, self.disk_headroom().map(DiskHeadroom::bytes));
-        }
+        self.peers.set_disk_headroom(self.node_id, self.disk_headroom().map(DiskHeadroom::bytes));
     }
 }

@@ -41,7 +41,7 @@ impl Broker {
     /// Creates a user. If it exists, it keeps its password.
     ///
     /// # Errors
-    /// Fails if the cluster cannot commit the change, or its feature level has no users.
+    /// Fails if the cluster cannot commit the change.
     pub fn create_user(&self, user: &str, password: &str) -> Result<(), Error> {
         let created = block_on(Admin::new(&self.server).create_user(user, password))?;
         created.map_err(|error| Error::Failed(error.to_string()))

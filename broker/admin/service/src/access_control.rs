@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use leat_authorizer::is_authorization_enabled;
 use leat_config::{Config, Source};
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_metadata::record::{AccessControl, AccessControlChanged, Kind, Record};
 use leat_node::server::Server;
 
 use crate::exposure::any_authenticates;
 use crate::users::unused_bootstrap_credential;
 
-/// How soon a raised feature level is noticed, or a failed commit repeated.
+/// How soon a failed commit is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The broker would enforce less than it must.
@@ -55,12 +54,9 @@ pub fn check(server: &Server) -> Result<(), Downgrade> {
 }
 
 /// Stores what the broker enforces, and that its bootstrap password is used. Returns false if the
-/// cluster cannot store that yet.
+/// commit fails.
 pub async fn store(server: &Server) -> bool {
     let (config, image, node_id) = (server.config(), server.image(), server.node_id);
-    if image.level() < INTEGRITY_LEVEL {
-        return false;
-    }
     let (change, mut records) = (AccessControlChanged { node_id, enforced: enforced(&config) }, Vec::<Record>::new());
     if image.needs_access_control_record(change) {
         records.push(Kind::AccessControlChanged(change).into());

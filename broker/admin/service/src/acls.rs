@@ -9,7 +9,7 @@ use leat_protocol::Str;
 
 use crate::audit::Changes;
 use crate::plan::Plan;
-use crate::service::{errors, fail_all, require_acl_and_quota_support};
+use crate::service::{errors, fail_all};
 use crate::{Admin, Error, Result};
 
 /// The most ACLs that one request may create or delete, as in Kafka.
@@ -101,7 +101,6 @@ impl Admin<'_> {
 
 fn plan_creation(_: &Authorized<Alter, Cluster>, image: &Image, acls: &[NewAcl]) -> Plan<()> {
     Plan::from_changes(acls.iter().map(|new_acl| {
-        require_acl_and_quota_support(image)?;
         let acl = new_acl.validate()?;
         Ok(((), if image.acls().contains(&acl) { Vec::new() } else { vec![Kind::AclAdded((&acl).into()).into()] }))
     }))

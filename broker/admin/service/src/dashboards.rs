@@ -5,7 +5,7 @@ use leat_authorizer::Caller;
 use leat_authorizer::operation::Alter;
 use leat_metadata::acl::{CLUSTER, Operation, Resource};
 use leat_metadata::record::{Dashboard, DashboardChanged};
-use leat_metadata::{INTEGRITY_LEVEL, Image, Kind, Record};
+use leat_metadata::{Image, Kind, Record};
 use leat_node::clock::now_ms;
 use leat_protocol::ErrorCode;
 
@@ -106,11 +106,6 @@ impl Admin<'_> {
         let access = self.dashboard_access(caller);
         if id == HOME_ID || !access.can_use_sql {
             self.authorize_cluster::<Alter>(caller)?;
-        }
-        if image.level() < INTEGRITY_LEVEL {
-            let message =
-                format!("Storing a dashboard needs feature level {INTEGRITY_LEVEL}: run `leat cluster upgrade`.");
-            return Err(Error::Unsupported(message.into()));
         }
         if !access.is_admin && image.dashboards().filter(|(_, it)| it.owner == access.principal).count() >= OWNED_MAX {
             let message = format!("A user can own {OWNED_MAX} dashboards: delete one first.");

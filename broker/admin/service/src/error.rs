@@ -26,7 +26,7 @@ pub enum Error {
     /// The request exceeds a limit.
     #[error("{0}")]
     PolicyViolation(Str),
-    /// The cluster's feature level or this release does not support the request.
+    /// This release does not support the request.
     #[error("{0}")]
     Unsupported(Str),
     #[error("No Authorizer is configured.")]

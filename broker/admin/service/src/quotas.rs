@@ -10,7 +10,7 @@ use leat_metadata::{Image, Record};
 
 use crate::audit::Changes;
 use crate::plan::Plan;
-use crate::service::{errors, fail_all, require_acl_and_quota_support};
+use crate::service::{errors, fail_all};
 use crate::{Admin, Error, Result};
 
 /// Selects quota entities.
@@ -166,6 +166,5 @@ fn records(image: &Image, alteration: &QuotaAlteration<'_>) -> Result<Vec<Record
     if records.is_empty() || image.quotas().is_empty() && alteration.changes.iter().all(|(_, value)| value.is_none()) {
         return Ok(Vec::new());
     }
-    require_acl_and_quota_support(image)?;
     Ok(records.into_iter().map(|(_, record)| record.into()).collect())
 }

@@ -76,7 +76,7 @@ fn plan(
                     let message = format!("The replication factor is changed from {current_factor} to {target_factor}");
                     return Err(Error::rejected(ErrorCode::INVALID_REPLICATION_FACTOR, message));
                 }
-                Some(Placement::manual(image, nodes.to_vec()))
+                Some(Placement::manual(nodes.to_vec()))
             }
         };
         let record = PartitionReassigned { topic_id: topic.id.as_bytes().to_vec(), partition: index, target };

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use leat_authorizer::operation::Operation;
 use leat_authorizer::{Authorized, Authorizer, Caller, Cluster, DenialLog};
+use leat_metadata::Image;
 use leat_metadata::acl::{self, Client, Resource};
-use leat_metadata::{ACLS_AND_QUOTAS_LEVEL, Image, LEAT_FEATURE_NAME};
 use leat_node::server::Server;
 
 use crate::audit::{self, Changes};
@@ -155,17 +155,6 @@ pub(crate) fn errors<T>(results: &[Result<T>]) -> impl Iterator<Item = &Error> {
 /// The same error for each of `count` entries.
 pub(crate) fn fail_all<T>(count: usize, error: &Error) -> Vec<Result<T>> {
     (0..count).map(|_| Err(error.clone())).collect()
-}
-
-/// Checks that every broker can apply the records of ACLs and quotas.
-pub(crate) fn require_acl_and_quota_support(image: &Image) -> Result<()> {
-    if image.level() >= ACLS_AND_QUOTAS_LEVEL {
-        return Ok(());
-    }
-    let message = format!(
-        "Brokers of an earlier release do not support this: raise {LEAT_FEATURE_NAME} to {ACLS_AND_QUOTAS_LEVEL} first."
-    );
-    Err(Error::Unsupported(message.into()))
 }
 
 pub(crate) fn check_partition_count(count: usize) -> Result<()> {

@@ -14,7 +14,6 @@ use leat_security::scram::DelegationTokenKey;
 use crate::audit::Changes;
 use crate::authentication::credentials::delegation_token_key;
 use crate::plan::Change;
-use crate::users::require_user_and_token_support;
 use crate::{Admin, Error, Result};
 
 /// The most unexpired tokens that one user can have requested.
@@ -200,7 +199,6 @@ fn issue_token(
 
 /// Plans storing a new token, and removing all expired tokens in the same commit.
 fn plan_creation(image: &Image, caller: &Caller, token: TokenSet) -> Result<Change<TokenSet>> {
-    require_user_and_token_support(image)?;
     // A connection outlives its user, and must not get access that outlives the connection.
     if caller.has_password() && image.credentials_of(caller.user()).next().is_none() {
         return Err(TokenError::NotAllowed.into());

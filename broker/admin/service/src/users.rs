@@ -9,7 +9,7 @@ use leat_authorizer::operation::{Alter, Describe};
 use leat_authorizer::{Authorized, Caller, Cluster};
 use leat_config::Config;
 use leat_metadata::record::{CredentialRemoved, CredentialSet, Kind, Record, SessionRevoked, TokenRemoved};
-use leat_metadata::{ApiError, INTEGRITY_LEVEL, Image, LEAT_FEATURE_NAME, SCRAM_USERS_LEVEL};
+use leat_metadata::{ApiError, Image};
 use leat_node::clock::now_ms;
 use leat_protocol::{ErrorCode, Str};
 use leat_security::Principal;
@@ -181,15 +181,7 @@ impl Admin<'_> {
         let principal = caller.principal().to_owned();
         let record = SessionRevoked { principal, id: id.to_vec(), expires_ms, revoked_ms: now_ms() };
         let mut changes = Changes::default();
-        let revoked = self.commit_one(&mut changes, |image| {
-            if image.level() < INTEGRITY_LEVEL {
-                let message = format!(
-                    "Revoking a session needs {LEAT_FEATURE_NAME} {INTEGRITY_LEVEL}: run `leat cluster upgrade`, or change the password."
-                );
-                return Err(Error::Unsupported(message.into()));
-            }
-            Ok(((), vec![Kind::SessionRevoked(record).into()]))
-        });
+        let revoked = self.commit_one(&mut changes, |_| Ok(((), vec![Kind::SessionRevoked(record).into()])));
         let revoked = revoked.await;
         self.audit(caller, "DeleteSession", [caller.user()], revoked.as_ref().err(), changes);
         revoked
@@ -206,7 +198,6 @@ impl Admin<'_> {
             Mechanism::ALL.map(|mechanism| Record::from(Kind::CredentialSet(hash(user, mechanism, password))));
         let mut unaudited = Changes::default();
         let created = self.commit_one(&mut unaudited, |image| {
-            require_user_and_token_support(image)?;
             Ok(if exists(image) { (false, Vec::new()) } else { (true, records.into()) })
         });
         created.await
@@ -262,20 +253,8 @@ fn plan(_: &Authorized<Alter, Cluster>, image: &Image, entries: &[Result<Credent
             Some(password) => plan_upsertion(image, to_stored(user, credential(mechanism, password)?)),
             None => plan_deletion(image, user, mechanism)?,
         };
-        require_user_and_token_support(image)?;
         Ok(((), records))
     })
-}
-
-/// Checks that every broker can apply the records of users and delegation tokens.
-pub(crate) fn require_user_and_token_support(image: &Image) -> Result<()> {
-    if image.level() >= SCRAM_USERS_LEVEL {
-        return Ok(());
-    }
-    Err(Error::Unsupported(
-        format!("Users need {LEAT_FEATURE_NAME} {SCRAM_USERS_LEVEL}: raise it once all brokers run this release.")
-            .into(),
-    ))
 }
 
 /// Sets a credential. If it replaces one, the password has changed, and the credentials of the

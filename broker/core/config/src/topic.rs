@@ -275,11 +275,6 @@ pub fn check_together(overrides: &Overrides, config: &Config) -> Result<(), Over
     Ok(())
 }
 
-/// Whether this topic key configures schema validation.
-pub fn is_schema_key(name: &str) -> bool {
-    name.starts_with("confluent.") || name.starts_with("leat.schema.")
-}
-
 /// The value of a topic's key and where it comes from.
 pub fn value(topic_key: &TopicKey, overrides: &Overrides, config: &Config) -> (String, Source) {
     if let Some(value) = overrides.get(topic_key.key.name) {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use leat_cluster_api::Disk;
 use leat_config::Config;
+use leat_metadata::Image;
 use leat_metadata::record::MetadataReplica;
-use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image};
 use leat_protocol::Uuid;
 
 /// A topic id and a partition index.
@@ -89,9 +89,8 @@ pub struct Settings {
 
 impl Settings {
     pub fn new(config: &Config, image: &Image) -> Settings {
-        let is_enabled = config.leat_balancer_enable.unwrap_or(image.balances_by_default());
         Settings {
-            is_balancing_enabled: is_enabled && image.level() >= CLUSTER_OPERATIONS_LEVEL,
+            is_balancing_enabled: config.leat_balancer_enable.unwrap_or(image.balances_by_default()),
             rebalances_leaders: config.auto_leader_rebalance_enable,
             accepts_missing_racks: config.leat_health_accepted_risks.iter().any(|risk| risk == "missing_racks"),
             delay_ms: config.leat_balancer_delay_ms,

@@ -82,9 +82,6 @@ pub trait StateMachine: Send + 'static {
     /// Called where the log was rolled back: records after those replayed so far may be lost.
     fn replay_rollback(&mut self) {}
 
-    /// Sets the cluster's feature level, which limits the formats of later writes.
-    fn set_feature_level(&mut self, _level: u32) {}
-
     /// Starts the timers after the log has been replayed.
     fn start(&mut self, now: Now);
 

@@ -12,7 +12,7 @@ use leat_protocol::{ErrorCode, Str, Uuid};
 use super::connectors::ConnectorError;
 use super::dashboards::DashboardError;
 use super::image::{Broker, Image};
-use super::level::{INTEGRITY_LEVEL, Levels, PIPELINE_TOPICS_LEVEL};
+use super::level::{INTEGRITY_LEVEL, Levels, PIPELINE_TOPICS_LEVEL, SQL_SEMANTICS_V3_LEVEL};
 use super::partition::{Partition, Replica};
 use super::record::{
     Batch, BrokerConfigChanged, BrokerJoined, BrokerRegistered, BrokerUnregistered, ConfigEntry, GroupConfigChanged,
@@ -462,7 +462,7 @@ impl Image {
                 return Err(RecordError::StatementExists(record.name.clone()));
             }
         }
-        if !record.plan.is_empty() && self.level() < crate::SQL_SEMANTICS_V3_LEVEL {
+        if !record.plan.is_empty() && self.level() < SQL_SEMANTICS_V3_LEVEL {
             return Err(RecordError::Invalid("a stored plan needs feature level 4"));
         }
         if record.plan.len() > PLAN_BYTES_MAX {

@@ -25,68 +25,28 @@ pub const SUPPORTED_LEVELS: Levels = Levels { min_level: 1, max_level: 6 };
 /// raises a lower one with [`Image::plan_upgrade`].
 pub const SERVING_LEVEL_MIN: u32 = 5;
 
-/// The level from which broker configurations may contain Kafka keys that have no effect in Leat.
-/// Releases that support only level 1 reject every change to a configuration that contains one.
-pub const IGNORED_KEYS_LEVEL: u32 = 2;
-
-/// The level from which new SQL statements have semantics version 2. Releases that support only
-/// lower levels would run them with version 1.
-pub const SQL_SEMANTICS_V2_LEVEL: u32 = 3;
-
-/// The level from which group coordinators write consumer group records (KIP-848), and transaction
-/// coordinators bump the epoch for every transaction (KIP-890). Releases that support only lower
-/// levels skip these records, and would not bump epochs.
-pub const GROUP_PROTOCOLS_LEVEL: u32 = 3;
-
-/// The level from which the metadata can have ACLs and quotas. Releases that support only lower
-/// levels do not know their records.
-pub const ACLS_AND_QUOTAS_LEVEL: u32 = 3;
-
-/// The level from which data directories have the files that detect a restore from backup or a
-/// deleted log, and a partition can be recovered by force. Releases that support only lower levels
-/// would leave the files outdated, and do not know the `PartitionRecovered` record.
-pub const FORCED_RECOVERY_LEVEL: u32 = 4;
-
-/// The level from which the record of a share group has the partition counts of its topics.
-pub const SHARE_PARTITION_COUNTS_LEVEL: u32 = 4;
-
-/// From this level on, a marker request between brokers says whether the marker bumped the epoch.
-pub const BUMPED_MARKERS_LEVEL: u32 = 4;
-
-/// The level from which groups can have the `consumer.*` keys, and brokers the keys that tune the
-/// renewal of Kerberos and SASL logins. Releases that support only lower levels would ignore the
-/// former, and reject every change to a configuration that contains the latter.
-pub const CONSUMER_AND_LOGIN_KEYS_LEVEL: u32 = 4;
-
 /// The level from which applying a record enforces that the topics that a pipeline writes to exist.
 /// Below it, only the proposer checks this, because all brokers must apply a record alike.
 pub(crate) const PIPELINE_TOPICS_LEVEL: u32 = 4;
 
 /// The level from which new SQL statements have semantics version 3: their plans are stored in the
 /// metadata, and run as operator graphs with log entries of their own.
-pub const SQL_SEMANTICS_V3_LEVEL: u32 = 4;
+pub(crate) const SQL_SEMANTICS_V3_LEVEL: u32 = 4;
 
 /// The level from which a user's credentials are numbered in the order in which they are set.
 pub(crate) const CREDENTIAL_SEQUENCE_LEVEL: u32 = 4;
 
 /// The level from which the metadata can have schemas and subjects. Releases that support only lower
 /// levels do not know their records.
-pub const SCHEMA_REGISTRY_LEVEL: u32 = 4;
+pub(crate) const SCHEMA_REGISTRY_LEVEL: u32 = 4;
 
 /// The level from which brokers have modes, partitions can be pinned, and replicas are balanced.
 /// Releases that support only lower levels do not know these records and keys.
-pub const CLUSTER_OPERATIONS_LEVEL: u32 = 4;
-
-/// From this level, every broker takes part in the cut of a backup.
-pub const BACKUP_LEVEL: u32 = 4;
+pub(crate) const CLUSTER_OPERATIONS_LEVEL: u32 = 4;
 
 /// The level from which topics can be tiered. Releases that support only lower levels would ignore
 /// the keys, and do not know the log entries.
-pub const TIERED_STORAGE_LEVEL: u32 = 4;
-
-/// The level from which a topic can be restored into a running cluster. Releases that support only
-/// lower levels do not know its records.
-pub const TOPIC_RESTORE_LEVEL: u32 = 4;
+pub(crate) const TIERED_STORAGE_LEVEL: u32 = 4;
 
 /// The level from which brokers verify copies before they delete others, the object store has an
 /// owner, and the metadata records how the cluster is secured. Releases that support only lower

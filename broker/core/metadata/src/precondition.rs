@@ -4,15 +4,13 @@
 
 use super::apply::{RecordError, topic_id};
 use super::image::Image;
-use super::level::CLUSTER_OPERATIONS_LEVEL;
 use super::record::{Kind, Precondition, Record};
 
 impl Image {
     /// A record that is rejected if the brokers' modes, or the partition that it reassigns, differ
-    /// from this image's when it is applied. Below level 4 it is unconditional, because some
-    /// brokers would not check it.
+    /// from this image's when it is applied.
     pub fn conditional(&self, kind: Kind) -> Record {
-        let precondition = (self.level() >= CLUSTER_OPERATIONS_LEVEL).then(|| Box::new(self.precondition_of(&kind)));
+        let precondition = Some(Box::new(self.precondition_of(&kind)));
         Record { precondition, ..Record::from(kind) }
     }
 

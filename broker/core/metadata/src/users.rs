@@ -8,10 +8,6 @@ use super::image::Image;
 use super::level::CREDENTIAL_SEQUENCE_LEVEL;
 use super::record::{CredentialRemoved, CredentialSet};
 
-/// The feature level from which the metadata can have SCRAM users. Releases that support only lower
-/// levels do not know the records.
-pub const SCRAM_USERS_LEVEL: u32 = 3;
-
 /// The most credentials that are scanned to find a decoy for an unknown user.
 const DECOY_SCAN_MAX: usize = 64;
 

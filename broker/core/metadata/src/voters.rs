@@ -8,7 +8,7 @@ use super::apply::{Outcome, RecordError};
 use super::image::Image;
 use super::level::INTEGRITY_LEVEL;
 use super::partition::{Partition, Replica};
-use super::record::{Kind, MetadataReplica, PartitionReassigned, Placement, Record, VotersChanged, VotersPinned};
+use super::record::{Kind, MetadataReplica, Record, VotersChanged, VotersPinned};
 
 /// The maximum number of metadata voters.
 pub const METADATA_VOTERS_MAX: usize = 5;
@@ -89,13 +89,7 @@ impl Image {
         if is_unchanged || is_risky || self.keeps_initial_voters(&current, &nodes) {
             return None;
         }
-        let kind = if self.level() >= INTEGRITY_LEVEL {
-            Kind::VotersChanged(VotersChanged { nodes, initial_voters: initial_voters.to_vec() })
-        } else {
-            let target = Some(Placement::new(nodes));
-            Kind::PartitionReassigned(PartitionReassigned { topic_id: vec![0; 16], partition: 0, target })
-        };
-        Some(kind.into())
+        Some(Kind::VotersChanged(VotersChanged { nodes, initial_voters: initial_voters.to_vec() }).into())
     }
 
     /// Two or four initial voters all keep their vote, unless fewer would survive the loss of a rack.
@@ -103,7 +97,7 @@ impl Image {
         let has_reason = current.len() > METADATA_VOTERS_MAX
             || !self.pinned_voters().is_empty()
             || self.tolerates_more(chosen, current);
-        self.metadata.replicas.is_empty() && (self.level() < INTEGRITY_LEVEL || !has_reason)
+        self.metadata.replicas.is_empty() && !has_reason
     }
 
     /// Takes the pinned candidates, then repeatedly the first candidate of the least used racks, and

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use leat_cluster_api::{Problem, ProblemKind, Severity};
-use leat_metadata::{ApiError, INTEGRITY_LEVEL};
+use leat_metadata::ApiError;
 use leat_protocol::ErrorCode;
 
 use crate::fence::FenceReason;
@@ -76,7 +76,7 @@ impl Server {
     /// The unreachable brokers that may be running, if they could change the metadata.
     fn silent_majority(&self) -> BTreeSet<i32> {
         let (placement, is_silent) = (self.metadata.placement(), |node: i32| self.peers.is_silent(node));
-        let is_enabled = self.config().leat_fence_suspend_enable && self.image().level() >= INTEGRITY_LEVEL;
+        let is_enabled = self.config().leat_fence_suspend_enable;
         let nodes = if is_enabled && placement.has_majority(is_silent) { placement.nodes() } else { Vec::new() };
         nodes.into_iter().filter(|node| is_silent(*node)).collect()
     }

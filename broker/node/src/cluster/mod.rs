@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 use leat_config::{Config, Overrides, TopicConfig};
 use leat_metadata::record::ReassignmentCompleted;
-use leat_metadata::{self, ApiError, INTEGRITY_LEVEL, Kind, Replica};
+use leat_metadata::{self, ApiError, Kind, Replica};
 use leat_protocol::Str;
 use leat_storage::{BootstrapInfo, GroupId};
 use parking_lot::Mutex;
@@ -93,8 +93,7 @@ pub fn membership_reporter(server: &Arc<Server>) -> MembershipReporter {
     let (server, reports) = (server.clone(), Arc::new(Mutex::new(Vec::new())));
     Arc::new(move |group, members, (index, term)| {
         let replica_ids = [&members.voters[..], &members.learners[..]].concat();
-        let lists_voters = group == GroupId::METADATA && server.image().level() >= INTEGRITY_LEVEL;
-        let voter_ids = if lists_voters { members.voters } else { Vec::new() };
+        let voter_ids = if group == GroupId::METADATA { members.voters } else { Vec::new() };
         let topic_id = group.topic_id.as_bytes().to_vec();
         let completed =
             ReassignmentCompleted { topic_id, partition: group.partition, replica_ids, index, term, voter_ids };

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use leat_metadata::{ApiError, INTEGRITY_LEVEL};
+use leat_metadata::ApiError;
 use leat_protocol::ErrorCode;
 use leat_replica::Replica;
 use leat_storage::GroupId;
@@ -83,12 +83,10 @@ impl Server {
     }
 
     /// Whether this node may serve a coordinator's state of a partition. One that was paused or cut off
-    /// may not know that it has a successor. Not every earlier release can confirm a leader.
+    /// may not know that it has a successor.
     pub async fn confirm_coordinator(&self, group: GroupId) -> bool {
         let Some(partition) = self.partition_of(group) else { return false };
-        !partition.is_replicated()
-            || self.image().level() < INTEGRITY_LEVEL
-            || self.local_read_index(group).await.is_ok()
+        !partition.is_replicated() || self.local_read_index(group).await.is_ok()
     }
 
     /// The latest term known to this node's replica of a partition.

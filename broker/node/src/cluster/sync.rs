@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use leat_metadata::{ApiError, METADATA_READ_INDEX_LEVEL, SCHEMA_REGISTRY_LEVEL};
+use leat_metadata::{ApiError, METADATA_READ_INDEX_LEVEL};
 use leat_protocol::ErrorCode;
 use leat_storage::GroupId;
 
@@ -64,18 +64,13 @@ impl Server {
             return None;
         }
         if leader == self.node_id {
-            if self.image().level() >= SCHEMA_REGISTRY_LEVEL {
-                self.local_read_index(GroupId::METADATA).await.ok()?;
-            }
+            self.local_read_index(GroupId::METADATA).await.ok()?;
             return self.handle_leader_request(&request).await.ok();
         }
-        // Brokers of earlier releases may not be able to confirm a leader.
-        if self.image().level() >= SCHEMA_REGISTRY_LEVEL {
-            let confirmation =
-                self.peers.request_while_alive(leader, PeerRequest::ReadIndex(GroupId::METADATA.into())).await.ok()?;
-            if let Some(commit_index) = confirmation.body.first_chunk() {
-                return Some(u64::from_be_bytes(*commit_index));
-            }
+        let confirmation =
+            self.peers.request_while_alive(leader, PeerRequest::ReadIndex(GroupId::METADATA.into())).await.ok()?;
+        if let Some(commit_index) = confirmation.body.first_chunk() {
+            return Some(u64::from_be_bytes(*commit_index));
         }
         Some(self.peers.request_while_alive(leader, request).await.ok()?.index)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use leat_metadata::record::PartitionRecovered;
-use leat_metadata::{ApiError, FORCED_RECOVERY_LEVEL, Partition, Placer, Replica, Topic};
+use leat_metadata::{ApiError, Partition, Placer, Replica, Topic};
 use leat_protocol::ErrorCode;
 use leat_replica::{Condition, ROLLBACK_WARNING, Report, TERMS_SKIPPED_PER_LOSS, TERMS_SKIPPED_WITHOUT_LOSS};
 use leat_storage::GroupId;
@@ -62,12 +62,6 @@ impl Server {
             ApiError::new(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, format!("{}. {reason}", reports.describe()))
         };
         let image = self.image();
-        if image.level() < FORCED_RECOVERY_LEVEL {
-            let level = image.level();
-            return Err(no_eligible_leader(format!(
-                "A forced recovery needs feature level {FORCED_RECOVERY_LEVEL}; the cluster is at {level}."
-            )));
-        }
         let longest =
             || reports.reports().filter(|(_, it)| it.last.index > 0 && Some(it.last) == best.map(|it| it.1.last));
         let candidates: Vec<Replica> = longest().map(|(replica, _)| replica).collect();

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use leat_metadata::{INTEGRITY_LEVEL, Replica};
+use leat_metadata::Replica;
 use leat_protocol::Uuid;
 use leat_replica::wire::VerifyReplica;
 use leat_storage::GroupId;
@@ -54,9 +54,7 @@ impl Server {
         let Some(partition) = self.partition_of(group).filter(|it| !it.remote().is_empty()) else { return };
         'attempts: while !is_cancelled() {
             let (mut start, alive, started) = (self.first_local_offset(group), self.peers.alive(), Instant::now());
-            let can_respond = |node: &i32| {
-                *node != self.node_id && alive.contains_key(node) && self.image().level() >= INTEGRITY_LEVEL
-            };
+            let can_respond = |node: &i32| *node != self.node_id && alive.contains_key(node);
             for node in dropped.iter().map(|replica| replica.node_id).filter(can_respond) {
                 let Ok(offset) = self.peers.call(node, PeerRequest::FirstLocalOffset(group.into())).await else {
                     tokio::time::sleep(POLL_BACKOFF_MAX).await;
@@ -91,7 +89,6 @@ impl Server {
             if !alive.contains_key(&node) || !self.peers.is_corrupt(node, group) {
                 return true;
             }
-            // An older release does not respond.
             let Ok(start) = self.peers.call(node, PeerRequest::FirstLocalOffset(group.into())).await else {
                 return true;
             };
@@ -151,9 +148,6 @@ impl Server {
         let (node, request) = (replica.node_id, VerifyReplica { group: group.into(), replica_id: replica.id, nonce });
         let verdict = if node == self.node_id {
             self.verify_local_replica(request)
-        } else if self.image().level() < INTEGRITY_LEVEL {
-            // Heartbeats carry only known damage, and do not distinguish it from a recovery.
-            if self.peers.is_corrupt(node, group) { Verdict::Pending } else { Verdict::Intact }
         } else {
             let code = self.peers.call(node, PeerRequest::VerifyReplica(request)).await.ok();
             [Verdict::Intact, Verdict::Damaged]

@@ -248,7 +248,6 @@ impl<M: StateMachine> Actor<M> {
                 requests.drain(..).for_each(|request| M::reject(request, ErrorCode::NOT_COORDINATOR));
                 return ExitReason::WriteLost;
             }
-            machine.set_feature_level(self.server.image().level());
             for request in requests.drain(..) {
                 if self.partition.is_disk_full() && M::needs_disk_space(&request) {
                     M::reject(request, ErrorCode::COORDINATOR_NOT_AVAILABLE);

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use leat_cluster_api::{Problem, ProblemKind, Severity};
-use leat_protocol::ErrorCode;
 use leat_storage::GroupId;
 use tokio::time::{sleep, timeout};
 
@@ -90,12 +89,7 @@ async fn check<'a>(coordinators: &Coordinators, partitions: &'a [Arc<Partition>]
     for (&(partition, local), _) in open.iter().zip(ended).filter(|(_, has_ended)| !has_ended) {
         let key = (partition.group, local.open.first_offset);
         let mut age = previous.get(&key).copied().unwrap_or(Age { first_seen: now, overdue_since: None });
-        let timeout_ms = match lookup.get(local.open.producer_id) {
-            Ok(known) => known.map(|known| known.timeout_ms),
-            // Below the feature level of lookups, only the longest possible timeout is known.
-            Err(ErrorCode::UNSUPPORTED_VERSION) => Some(server.config().transaction_max_timeout_ms),
-            Err(_) => None,
-        };
+        let timeout_ms = lookup.get(local.open.producer_id).ok().flatten().map(|known| known.timeout_ms);
         let limit = timeout_ms.map(|ms| Duration::from_millis(ms.unsigned_abs().into()));
         let is_overdue = limit.is_none_or(|limit| now - age.first_seen > limit);
         age.overdue_since = is_overdue.then_some(age.overdue_since.unwrap_or(now));
@@ -126,8 +120,7 @@ fn report(server: &Server, topics: &[&str]) {
         detail: "They are past their timeout, or their coordinator is unavailable. Pipelines, compaction and \
                  read_committed consumers stop at their first record."
             .to_owned(),
-        remedy: "They end once every partition of __transaction_state has a leader that this broker can reach. Below \
-                 feature level 5, abort those that no coordinator knows."
+        remedy: "They end once every partition of __transaction_state has a leader that this broker can reach."
             .to_owned(),
         command: Some("leat transaction list --hanging".to_owned()),
         topics: BTreeSet::from_iter(topics).into_iter().map(|topic| (*topic).to_owned()).collect(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use leat_coordinator::transactions::{Request, STATE_TOPIC, Transaction, Transactions};
-use leat_metadata::{ApiError, INTEGRITY_LEVEL};
+use leat_metadata::ApiError;
 use leat_protocol::ErrorCode;
 use leat_storage::GroupId;
 use prost::Message;
@@ -57,8 +57,7 @@ impl Lookup {
             .collect();
         while let Some(response) = responses.next().await {
             if let Err(code) = response.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT)).and_then(|it| lookup.add(&it)) {
-                // Callers do not wait for a lookup that the feature level rules out.
-                lookup.error = lookup.error.filter(|code| *code == ErrorCode::UNSUPPORTED_VERSION).or(Some(code));
+                lookup.error = Some(code);
             }
             if lookup.transactions.len() == producer_ids.len() {
                 return lookup;
@@ -94,7 +93,6 @@ async fn query(coordinators: &Coordinators, group: GroupId, ids: &BTreeSet<i64>)
     match server.leader_of(group).map_or(NO_LEADER, |report| report.leader) {
         NO_LEADER => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
         node if node == server.node_id => query_locally(coordinators, request).await,
-        _ if server.image().level() < INTEGRITY_LEVEL => Err(ErrorCode::UNSUPPORTED_VERSION),
         node => {
             let request = PeerRequest::FindTransactions(request.encode_to_vec().into());
             let response = server.peers.request(node, request).await.map_err(|error| error.code)?;

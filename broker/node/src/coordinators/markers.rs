@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use leat_config::topic::TopicConfig;
 use leat_coordinator::groups::{self, OFFSETS_TOPIC};
 use leat_coordinator::transactions::{LogPosition, MarkerRequest, Producer, Request};
-use leat_metadata::{ApiError, BUMPED_MARKERS_LEVEL};
+use leat_metadata::ApiError;
 use leat_protocol::records::{BatchError, BatchHeader, Marker, MarkerCheck};
 use leat_protocol::{ErrorCode, Str, Uuid};
 use leat_replica::{Acks, ProposalOutcome};
@@ -149,7 +149,7 @@ async fn write_marker(coordinators: &Coordinators, group: GroupId, write: Marker
         producer_epoch: producer.epoch.into(),
         committed: marker.committed,
         coordinator_epoch: marker.coordinator_epoch,
-        is_epoch_bumped: check == Some(MarkerCheck::BumpedEpoch) && server.image().level() >= BUMPED_MARKERS_LEVEL,
+        is_epoch_bumped: check == Some(MarkerCheck::BumpedEpoch),
         is_numbered: check == Some(MarkerCheck::Number),
     };
     let PeerResponse { index, body } = server.peers.request(leader, PeerRequest::EndTransaction(request)).await?;

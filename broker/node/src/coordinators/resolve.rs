@@ -89,11 +89,7 @@ pub(super) async fn end_earlier_transaction(
     if !is_earlier_epoch && !may_have_lost_records(partition, local.leader_epoch) {
         return Ok(());
     }
-    let resolution = match local.resolve(partition, &Lookup::of(coordinators, BTreeSet::from([producer_id])).await) {
-        Err(ErrorCode::UNSUPPORTED_VERSION) if is_earlier_epoch => Resolution::Unknown,
-        Err(ErrorCode::UNSUPPORTED_VERSION) => Resolution::Pending,
-        resolution => resolution?,
-    };
+    let resolution = local.resolve(partition, &Lookup::of(coordinators, BTreeSet::from([producer_id])).await)?;
     if resolution == Resolution::Ambiguous {
         coordinators.unknown_outcomes.add(partition, local.open, "continued");
     }

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use leat_coordinator::transactions::{Operation, Producer, Request, STATE_TOPIC};
-use leat_metadata::GROUP_PROTOCOLS_LEVEL;
 use leat_protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
@@ -130,8 +129,7 @@ pub async fn handle_verification(coordinators: &Coordinators, query: &VerifyTran
     let partitions = BTreeSet::from([(Str::from(&*query.topic), query.partition)]);
     let (reply, response) = oneshot::channel();
     let request = if query.add_if_missing {
-        let is_version_2_enabled = coordinators.server.image().level() >= GROUP_PROTOCOLS_LEVEL;
-        let operation = Operation::AddPartitions { producer, partitions, is_version_2_enabled, reply };
+        let operation = Operation::AddPartitions { producer, partitions, reply };
         Request::Operation { id: id.clone(), operation }
     } else {
         let id = id.clone();

@@ -4,8 +4,6 @@
 use std::io;
 use std::time::Duration;
 
-use leat_metadata::INTEGRITY_LEVEL;
-
 use super::bootstrap;
 use super::handshake::{self, LocalNode};
 use super::wire::{Hello, Purpose};
@@ -35,8 +33,7 @@ const SILENCE_TO_PROVE_HUNG: Duration = handshake::TCP_TIMEOUT.saturating_mul(2)
 /// proves to hang, or is gone.
 pub(super) async fn has_live_duplicate(local: &LocalNode, hello: &Hello) -> bool {
     let (node_id, incarnation) = (hello.node_id, hello.incarnation);
-    let is_other_directory = hello.max_feature_level >= INTEGRITY_LEVEL
-        && local.incarnation_tracker.is_other_directory(node_id, &hello.own_incarnations);
+    let is_other_directory = local.incarnation_tracker.is_other_directory(node_id, &hello.own_incarnations);
     let restarted_at = (!is_other_directory).then_some(hello.address.as_str());
     let duplicate_heartbeats =
         || local.liveness.lock().other_incarnation_heartbeats(node_id, incarnation, restarted_at);

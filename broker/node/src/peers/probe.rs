@@ -2,11 +2,9 @@
 //! is a round trip, so it also fails if only one direction is broken.
 
 use std::io;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_replica::peers::{PROBE_INTERVAL, Routes};
 use tokio::time::{sleep, timeout};
 
@@ -24,13 +22,11 @@ const PADDING_INTERVAL: usize = 16;
 /// Probes a node until the future is dropped.
 pub(super) async fn run(peers: &Peers, node: i32) {
     loop {
-        if peers.local.cluster_level.load(Ordering::Relaxed) >= INTEGRITY_LEVEL {
-            peers.update_routes(|routes| routes.insert(node));
-            tokio::select! {
-                result = send_probes(peers, node) => tracing::trace!(node, ?result, "a probe failed"),
-                // The attempt may be waiting for a machine that no longer exists.
-                () = wait_for_return(peers, node) => continue,
-            }
+        peers.update_routes(|routes| routes.insert(node));
+        tokio::select! {
+            result = send_probes(peers, node) => tracing::trace!(node, ?result, "a probe failed"),
+            // The attempt may be waiting for a machine that no longer exists.
+            () = wait_for_return(peers, node) => continue,
         }
         sleep(PROBE_INTERVAL).await;
     }

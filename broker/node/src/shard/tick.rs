@@ -1,8 +1,5 @@
 //! A shard's periodic work. Only the replicas that have requested a tick are visited.
 
-use std::sync::atomic::Ordering;
-
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_storage::GroupId;
 
 use super::Shard;
@@ -16,7 +13,6 @@ impl Shard {
         self.update_inventory();
         self.find_corrupt_logs();
         let lagging_groups = std::mem::take(&mut self.lagging_groups);
-        let paces_heartbeats = self.context.peers.local.cluster_level.load(Ordering::Relaxed) >= INTEGRITY_LEVEL;
         for slot in std::mem::take(&mut self.ticking_slots) {
             let Some(driver) = self.slots.get_mut(&slot) else { continue };
             driver.is_tick_scheduled = false;
@@ -30,8 +26,7 @@ impl Shard {
                 self.context.peers.set_disk_stalled(self.context.peers.local.node_id);
                 driver.transfer_leadership(&self.context.peers);
             }
-            if paces_heartbeats
-                && driver.partition.group != GroupId::METADATA
+            if driver.partition.group != GroupId::METADATA
                 && let Phase::Open(open_replica) = &mut driver.phase
             {
                 self.lagging_groups += usize::from(open_replica.replica.share_heartbeats(lagging_groups));

@@ -1,7 +1,6 @@
 //! The console's dashboards. The broker only stores their queries: each viewer runs them itself.
 
 use leat_admin::dashboards::{DashboardAccess, NewDashboard};
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_metadata::record::Dashboard;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -101,7 +100,7 @@ struct DashboardDescription {
 struct DashboardList {
     /// Those that the caller may see, sorted by id.
     dashboards: Vec<DashboardSummary>,
-    /// Whether the cluster's feature level lets it store dashboards.
+    /// Always true.
     is_supported: bool,
 }
 
@@ -110,7 +109,7 @@ async fn list(call: Call, _: NoParameters, (): ()) -> Result<Json<DashboardList>
     let (image, access) = (call.server().image(), call.admin_service().dashboard_access(call.caller()));
     let visible = image.dashboards().filter(|(_, it)| access.can_view(it));
     let dashboards = visible.map(|(id, it)| summarize(access, id, it)).collect();
-    Ok(Json(DashboardList { dashboards, is_supported: image.level() >= INTEGRITY_LEVEL }))
+    Ok(Json(DashboardList { dashboards, is_supported: true }))
 }
 
 async fn get(call: Call, path: DashboardPath, (): ()) -> Result<Json<DashboardDescription>, Error> {

@@ -4,7 +4,7 @@
 //! its request.
 
 use bytes::Bytes;
-use leat_metadata::{GROUP_PROTOCOLS_LEVEL, Image, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
+use leat_metadata::{Image, LEAT_FEATURE_NAME, SERVING_LEVEL_MIN, SUPPORTED_LEVELS};
 use leat_net::{CloseReason, Reply};
 use leat_protocol::Message as _;
 use leat_protocol::header::RequestHeader;
@@ -80,7 +80,7 @@ pub(crate) fn respond(image: &Image, version: i16, request: &ApiVersionsRequest)
         return ApiVersionsResponse { error_code: ErrorCode::INVALID_REQUEST, ..ApiVersionsResponse::default() };
     }
     let [min_level, max_level, level] =
-        [SUPPORTED_LEVELS.min_level, SUPPORTED_LEVELS.max_level, image.level()].map(level_to_i16);
+        [SERVING_LEVEL_MIN, SUPPORTED_LEVELS.max_level, image.level()].map(level_to_i16);
     let (metadata_feature, metadata_level) = METADATA_VERSION;
     let supported = |name: &'static str, min_version, max_version| SupportedFeatureKey {
         name: name.into(),
@@ -99,9 +99,7 @@ pub(crate) fn respond(image: &Image, version: i16, request: &ApiVersionsRequest)
     let mut finalized_features = vec![finalized(LEAT_FEATURE_NAME, level), finalized(metadata_feature, metadata_level)];
     for (name, max_level) in PROTOCOL_FEATURES {
         supported_features.push(supported(name, 0, max_level));
-        if image.level() >= GROUP_PROTOCOLS_LEVEL {
-            finalized_features.push(finalized(name, max_level));
-        }
+        finalized_features.push(finalized(name, max_level));
     }
     let mut api_keys = supported_apis();
     api_keys.extend(crate::admin::cluster_api::advertised_to(&request.client_software_name));

@@ -5,8 +5,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use leat_cluster_api::{DamagedObject, Problem, ProblemKind};
+use leat_metadata::Kind;
 use leat_metadata::record::{BackupDamage, BackupDamageChanged};
-use leat_metadata::{INTEGRITY_LEVEL, Kind};
 use leat_node::server::Server;
 
 use crate::verify::MISSING;
@@ -30,7 +30,7 @@ impl KnownDamage {
     /// Takes over what earlier leaders have found, once per term.
     pub(crate) fn load(&self, server: &Server, term: u64) {
         let image = server.image();
-        if self.term.replace(Some(term)) == Some(term) || image.level() < INTEGRITY_LEVEL {
+        if self.term.replace(Some(term)) == Some(term) {
             return;
         }
         let mut points = self.points.borrow_mut();
@@ -81,8 +81,7 @@ impl KnownDamage {
         let objects: Vec<BackupDamage> =
             self.points.borrow().values().rev().flatten().take(STORED_OBJECTS_MAX).cloned().collect();
         let image = server.image();
-        if image.level() >= INTEGRITY_LEVEL
-            && image.backup_damage() != &objects[..]
+        if image.backup_damage() != &objects[..]
             && let Err(error) =
                 server.commit_records(vec![Kind::BackupDamageChanged(BackupDamageChanged { objects }).into()]).await
         {

@@ -1,6 +1,6 @@
 //! The errors of this crate.
 
-use leat_metadata::{ApiError, INTEGRITY_LEVEL};
+use leat_metadata::ApiError;
 use leat_protocol::ErrorCode;
 
 pub type Result<T> = std::result::Result<T, Error>;
@@ -53,13 +53,4 @@ impl From<Error> for ApiError {
         };
         ApiError::new(code, error.to_string())
     }
-}
-
-/// Fails unless all brokers understand partial backups and restores.
-pub(crate) fn check_partial_level(level: u32) -> std::result::Result<(), ApiError> {
-    if level >= INTEGRITY_LEVEL {
-        return Ok(());
-    }
-    let reason = format!("--skip-lost needs feature level {INTEGRITY_LEVEL}; run `leat cluster upgrade`");
-    Err(ApiError::new(ErrorCode::INVALID_REQUEST, reason))
 }

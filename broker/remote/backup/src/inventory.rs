@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use leat_metadata::Kind;
 use leat_metadata::record::RestorePointsChanged;
-use leat_metadata::{INTEGRITY_LEVEL, Kind};
 
 use crate::service::Service;
 use crate::{Error, PointId, Result, layout};
@@ -59,7 +59,7 @@ impl Service {
     }
 
     async fn record_points(&self, added: &[PointId], removed: &[PointId]) -> Result<()> {
-        if (added.is_empty() && removed.is_empty()) || self.server.image().level() < INTEGRITY_LEVEL {
+        if added.is_empty() && removed.is_empty() {
             return Ok(());
         }
         let [added, removed] = [added, removed].map(|ids| ids.iter().map(PointId::to_string).collect::<Vec<_>>());

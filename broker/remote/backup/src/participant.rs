@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::partition::State;
 use leat_node::server::Server;
 use leat_node::shard::Capture;
@@ -97,7 +96,7 @@ impl Participant {
 
     fn progress(&self, session: &Session) -> Bytes {
         let mut progress = session.progress.borrow_mut();
-        progress.waiting_for = session.store.waiting_for().filter(|_| self.server.image().level() >= INTEGRITY_LEVEL);
+        progress.waiting_for = session.store.waiting_for();
         progress.encode_to_vec().into()
     }
 
@@ -180,8 +179,8 @@ impl Participant {
                 }
                 Err(error) => {
                     progress.error = Some(error.to_string());
-                    progress.needs_other_replica = server.image().level() >= INTEGRITY_LEVEL
-                        && partitions.iter().any(|it| it.may_have_better_copy() && is_corrupt(it));
+                    progress.needs_other_replica =
+                        partitions.iter().any(|it| it.may_have_better_copy() && is_corrupt(it));
                 }
             }
         });

@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use leat_metadata::{BACKUP_LEVEL, INTEGRITY_LEVEL};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
 
@@ -53,7 +52,7 @@ pub fn is_schedule_failing(server: &Server) -> bool {
 pub(crate) async fn run(service: &Service) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let Some(term) = service.leader_term().filter(|_| service.server.image().level() >= BACKUP_LEVEL) else {
+        let Some(term) = service.leader_term() else {
             continue;
         };
         // The previous leader may have failed during a backup.
@@ -120,7 +119,7 @@ impl Leadership<'_> {
     /// One lost partition must not leave all others without a backup. The schedule still counts as failing.
     async fn back_up_partially_if_due(&mut self) {
         let is_due = self.last_partial_at.zip(self.interval()).is_none_or(|(at, interval)| at.elapsed() >= interval);
-        if is_due && self.service.server.image().level() >= INTEGRITY_LEVEL {
+        if is_due {
             let job = Job::new("scheduled", &self.service.store);
             let options = Options { is_scheduled: true, skips_lost: true, ..Options::default() };
             if self.service.create(&job, self.term, options).await.is_ok() {

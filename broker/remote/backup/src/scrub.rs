@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use leat_cluster_api::{DamagedObject, ProblemKind};
-use leat_metadata::BACKUP_LEVEL;
 use leat_object_store::Object;
 
 use crate::inventory::Inventory;
@@ -55,7 +54,7 @@ pub(crate) async fn run(service: &Service) {
     let server = &service.server;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let Some(term) = service.leader_term().filter(|_| server.image().level() >= BACKUP_LEVEL) else { continue };
+        let Some(term) = service.leader_term() else { continue };
         service.damage.load(server, term);
         server.problems.set(ProblemKind::DamagedRestorePoints, service.damage.problem());
         let deposed = async {

@@ -9,14 +9,13 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 use leat_cluster_api::BackupRequest;
 use leat_cluster_api::wire::ExtendedBackupResponse as BackupResponse;
-use leat_metadata::{ApiError, BACKUP_LEVEL};
+use leat_metadata::ApiError;
 use leat_node::peers::PeerResponse;
 use leat_node::server::Server;
 use leat_protocol::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{LocalSet, spawn_local};
 
-use crate::error::check_partial_level;
 use crate::retention::PendingLogs;
 use crate::service::{Redactor, Service};
 use crate::{schedule, scrub};
@@ -97,16 +96,6 @@ pub async fn handle_client_request(
     request: BackupRequest,
     skips_lost: bool,
 ) -> Result<BackupResponse, ApiError> {
-    let level = server.image().level();
-    if level < BACKUP_LEVEL {
-        let reason = format!(
-            "backups need feature level {BACKUP_LEVEL}, and the cluster has {level}; run `leat cluster upgrade`"
-        );
-        return Err(ApiError::new(ErrorCode::INVALID_REQUEST, reason));
-    }
-    if skips_lost {
-        check_partial_level(level)?;
-    }
     call(server, |reply| Call::Client { request, skips_lost, reply }).await
 }
 

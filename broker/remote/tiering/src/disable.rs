@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::clock::now_ms;
 use leat_node::partition::Partition;
 use leat_node::peers::PeerRequest;
@@ -32,33 +31,20 @@ pub(crate) async fn step(
     last: &Chunk,
     term: u64,
 ) -> Result<ProposalOutcome> {
-    let (shard, is_upgraded) = (server.shard(partition), server.image().level() >= INTEGRITY_LEVEL);
-    let (log_start, _limit) = plan(server, partition, last, is_upgraded).await?;
-    let change = if log_start == last.end_offset {
-        RemoteChange::Cleared
-    } else if is_upgraded {
-        RemoteChange::Disabled { log_start }
-    } else if log_start > partition.log_start() {
-        // No entry of level 4 removes a chunk without its records, so the later chunks stay.
-        return Ok(shard.trim(partition, log_start).await);
-    } else {
-        return Err(Error::DisablingWaits(format!("feature level {INTEGRITY_LEVEL}; run `leat cluster upgrade`")));
-    };
+    let shard = server.shard(partition);
+    let (log_start, _limit) = plan(server, partition, last).await?;
+    let change =
+        if log_start == last.end_offset { RemoteChange::Cleared } else { RemoteChange::Disabled { log_start } };
     tracing::info!(partition = %partition.dir_name(), log_start, "tiering is disabled; deleting the chunks");
     Ok(shard.change_remote(partition, change, term).await)
 }
 
 /// The new log start. If the chunks above it are deleted, this needs every replica.
-async fn plan<'a>(
-    server: &Server,
-    partition: &'a Arc<Partition>,
-    last: &Chunk,
-    is_upgraded: bool,
-) -> Result<(i64, TrimLimit<'a>)> {
+async fn plan<'a>(server: &Server, partition: &'a Arc<Partition>, last: &Chunk) -> Result<(i64, TrimLimit<'a>)> {
     let (placement, mut log_start) = (partition.placement(), final_local_start(server, partition).await?);
     let mut expired_offset = *partition.local_trim_lock.lock().await;
     require_expired(partition, log_start.min(last.end_offset), expired_offset)?;
-    if is_upgraded && (log_start < last.end_offset || !is_past_local_retention(partition, log_start)) {
+    if log_start < last.end_offset || !is_past_local_retention(partition, log_start) {
         log_start = verified_local_start(server, partition, last).await?;
         for node in peers::of(server, partition) {
             let response = server.peers.request(node, PeerRequest::LocalStart(peers::request(partition, last))).await;

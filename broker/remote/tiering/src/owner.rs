@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use leat_cluster_api::ProblemKind;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_metadata::record::{Kind, StoreClaimed};
 use leat_node::server::Server;
 use leat_object_store::{Claim, ClaimError, Error as StoreError, Store, layout};
@@ -61,7 +60,7 @@ pub(crate) fn current_claim(server: &Server) -> Claim {
         // A copy writes no marker, and continues to use a store that has none.
         Some(claim) => (claim.is_written || !is_copy).then_some(claim.token),
         // No marker has this token, so nothing is uploaded before the first claim.
-        None => (image.level() >= INTEGRITY_LEVEL).then_some(0),
+        None => Some(0),
     };
     Claim { cluster_id: server.store_prefix(), token, is_copy }
 }
@@ -84,7 +83,7 @@ pub(crate) async fn new_nonce(service: &Service) -> Result<u64> {
 
 fn is_pending(server: &Server) -> bool {
     let image = server.image();
-    image.level() >= INTEGRITY_LEVEL && image.store_claim().is_none_or(|it| !it.is_written && !is_copy(server, it))
+    image.store_claim().is_none_or(|it| !it.is_written && !is_copy(server, it))
 }
 
 /// The metadata group skips terms before it serves anything from restored disks, so no crash and no

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::partition::Partition;
 use leat_node::peers::{ChunkRequest, PeerRequest};
 use leat_node::server::Server;
@@ -92,7 +91,7 @@ pub async fn repair_chunk(server: &Arc<Server>, group: GroupId, chunk: Chunk) ->
     }
     let image = server.image();
     let placement = image.topic_by_id(group.topic_id).and_then(|topic| topic.partition(group.partition));
-    let Some(placement) = placement.filter(|_| image.level() >= INTEGRITY_LEVEL) else { return false };
+    let Some(placement) = placement else { return false };
     let nodes: Vec<i32> =
         placement.members().map(|replica| replica.node_id).filter(|node| *node != server.node_id).collect();
     for node in nodes {

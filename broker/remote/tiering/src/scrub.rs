@@ -6,7 +6,6 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_metadata::record::{ChunksScrubbed, Kind};
 use leat_node::clock::now_ms;
 use leat_node::partition::{ChunkCheck, Partition};
@@ -104,17 +103,15 @@ impl Turns {
             return;
         }
         let (image, now_ms) = (server.image(), now_ms().unsigned_abs());
-        let (saved_ms, can_save) =
-            (image.chunks_scrubbed_ms(group.topic_id, group.partition), image.level() >= INTEGRITY_LEVEL);
+        let saved_ms = image.chunks_scrubbed_ms(group.topic_id, group.partition);
         let is_clean = !service.suspects.0.borrow().contains_key(&group);
-        if can_save && is_clean && self.is_unsaved && self.queued_ms.saturating_sub(saved_ms) >= SAVE_INTERVAL_MS {
+        if is_clean && self.is_unsaved && self.queued_ms.saturating_sub(saved_ms) >= SAVE_INTERVAL_MS {
             let record = ChunksScrubbed { until_ms: self.queued_ms, ..ChunksScrubbed::default() };
             self.is_unsaved = !commit(server, group, record).await;
         }
-        let start_ms = if can_save { saved_ms } else { now_ms.saturating_sub(service.elapsed_ms()) };
         let interval_ms = server.config().leat_remote_scrub_interval_ms;
         let earliest_ms = now_ms.saturating_sub(interval_ms).max(remote.chunks()[0].written_ms.unsigned_abs());
-        let start_ms = start_ms.max(self.queued_ms).max(earliest_ms);
+        let start_ms = saved_ms.max(self.queued_ms).max(earliest_ms);
         // A backlog is checked in parts, so that its progress is saved.
         let period_ms = start_ms..now_ms.min(start_ms.saturating_add(SAVE_INTERVAL_MS));
         for chunk in remote.chunks().iter().filter(|chunk| policy::is_scrub_due(chunk, &period_ms, interval_ms)) {
@@ -135,7 +132,7 @@ async fn commit(server: &Server, group: GroupId, record: ChunksScrubbed) -> bool
 pub(crate) async fn save_damage(server: &Server, group: GroupId, chunk: &Chunk, fault: Option<&Fault>) {
     let (recorded, mut record) =
         (server.image().damaged_chunks(group.topic_id, group.partition), ChunksScrubbed::default());
-    let can_add = recorded.len() < RECORDED_CHUNKS_MAX && server.image().level() >= INTEGRITY_LEVEL;
+    let can_add = recorded.len() < RECORDED_CHUNKS_MAX;
     match (fault, recorded.contains(&chunk.nonce)) {
         (Some(Fault::Damaged), false) if can_add => record.damaged.push(chunk.nonce),
         (None, true) => record.resolved.push(chunk.nonce),

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::clock::now_ms;
 use leat_node::partition::{Partition, State, UploadProgress};
 use leat_node::peers::PeerRequest;
@@ -129,8 +128,7 @@ impl<'a> Uploader<'a> {
         if backlog.offsets.start > partition.log_start() {
             return Err(Error::NoEntriesAtLogStart(backlog.offsets.start));
         }
-        let first_abort = partition.first_abort_offset().filter(|_| server.image().level() >= INTEGRITY_LEVEL);
-        let Some(first_abort) = first_abort else { return Ok(()) };
+        let Some(first_abort) = partition.first_abort_offset() else { return Ok(()) };
         for node in peers::of(server, partition) {
             let response = server.peers.call(node, PeerRequest::CleanEnd(partition.group.into())).await;
             let clean_end = response.map_err(|error| Error::UnknownCleanEnd(node, error.message))?.cast_signed();
@@ -185,9 +183,7 @@ impl<'a> Uploader<'a> {
             }
             built => built?,
         };
-        if service.server.image().level() >= INTEGRITY_LEVEL
-            && let Some((newest, control_bytes)) = control_frames(&bytes, service.parse_frame)
-        {
+        if let Some((newest, control_bytes)) = control_frames(&bytes, service.parse_frame) {
             (chunk.newest_pipeline, chunk.control_bytes) = (chunk.has_pipeline_frames.then_some(newest), control_bytes);
         }
         service.throttle.borrow_mut().record(chunk.len.into());

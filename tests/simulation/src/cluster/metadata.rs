@@ -8,7 +8,7 @@ use leat_metadata::record::{
     Batch, BrokerJoined, BrokerRegistered, FeatureSet, Kind, MetadataReplica, PartitionReassigned, Placement,
     ReassignmentCompleted, TopicCreated,
 };
-use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image, LEAT_FEATURE_NAME, Partition, Record, Replica, SUPPORTED_LEVELS};
+use leat_metadata::{Image, LEAT_FEATURE_NAME, Partition, Record, Replica, SERVING_LEVEL_MIN, SUPPORTED_LEVELS};
 use leat_protocol::Uuid;
 use leat_protocol::records::{BatchHeader, Builder, Compression, records};
 use leat_replica::{Acks, Event, TargetMembership};
@@ -296,8 +296,8 @@ impl World {
     fn bootstrap_records(&mut self) -> Vec<Record> {
         let (max_supported_level, levels) = match self.options.with_operator {
             false => (0, &[][..]),
-            true if self.random.per_mille(250) => (SUPPORTED_LEVELS.max_level, &[CLUSTER_OPERATIONS_LEVEL][..]),
-            true => (SUPPORTED_LEVELS.max_level, &[1, CLUSTER_OPERATIONS_LEVEL][..]),
+            true if self.random.per_mille(250) => (SUPPORTED_LEVELS.max_level, &[SERVING_LEVEL_MIN][..]),
+            true => (SUPPORTED_LEVELS.max_level, &[1, SERVING_LEVEL_MIN][..]),
         };
         let register = |MetadataReplica { node_id, .. }| {
             Kind::BrokerRegistered(BrokerRegistered { node_id, max_supported_level, ..BrokerRegistered::default() })

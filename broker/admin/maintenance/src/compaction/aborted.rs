@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use leat_metadata::{ApiError, INTEGRITY_LEVEL};
+use leat_metadata::ApiError;
 use leat_node::partition::{Partition, State};
 use leat_node::peers::{PeerRequest, PeerResponse};
 use leat_node::server::Server;
@@ -30,7 +30,7 @@ pub(super) async fn prune(server: Arc<Server>, partition: Arc<Partition>) {
 async fn common_clean_end(server: &Server, partition: &Partition) -> Option<i64> {
     let (first_abort, placement) = (partition.first_abort_offset()?, partition.placement());
     let mut clean_end = partition.reader()?.clean_end();
-    if clean_end <= first_abort || may_have_chunks(partition) || server.image().level() < INTEGRITY_LEVEL {
+    if clean_end <= first_abort || may_have_chunks(partition) {
         return None;
     }
     for node in placement.members().map(|member| member.node_id).filter(|node| *node != server.node_id) {

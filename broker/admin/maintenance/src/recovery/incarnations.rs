@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leat_metadata::FORCED_RECOVERY_LEVEL;
 use leat_storage::{Env, HardStateStore, Incarnations, Provenance};
 use tokio::sync::watch;
 
@@ -23,7 +22,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct IncarnationHistory {
     pub incarnations: Incarnations,
-    /// Whether the incarnations file exists, which implies that the feature level allows it.
+    /// Whether the incarnations file exists.
     pub is_stored: bool,
 }
 
@@ -82,11 +81,8 @@ pub fn save(server: &Server) {
     }
 }
 
-/// Creates the inventory and the incarnations file once the feature level allows them. Blocks.
+/// Creates the inventory and the incarnations file. Blocks.
 pub fn enable(server: &Server) {
-    if server.image().level() < FORCED_RECOVERY_LEVEL {
-        return;
-    }
     match inventory::create(server) {
         Err(error) if !error.is_full() => tracing::warn!(%error, "could not create the inventory of logs"),
         _ => save(server),
@@ -109,11 +105,10 @@ pub async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
                 return server
                     .fail(&format!("the data directory was rolled back and cannot be marked for recovery: {error}"));
             }
-            // Rollbacks are reported only in clusters whose feature level allows the file.
             server.run_blocking(save).await;
         }
         let image = server.image();
-        if !server.is_caught_up() || image.level() < FORCED_RECOVERY_LEVEL {
+        if !server.is_caught_up() {
             continue;
         }
         if let Some(Err(error)) = server.run_blocking(inventory::resolve_lost_state).await {

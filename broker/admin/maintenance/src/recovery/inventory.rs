@@ -4,13 +4,12 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use leat_metadata::{FORCED_RECOVERY_LEVEL, INTEGRITY_LEVEL, JOURNAL_LEVEL};
+use leat_metadata::JOURNAL_LEVEL;
 use leat_replica::ROLLBACK_WARNING;
-use leat_storage::{Error, GroupId, HardState, InventoryEntry, Journal, some_of};
+use leat_storage::{Error, GroupId, HardState, InventoryEntry, Journal};
 
 use leat_node::partition::Partition;
 use leat_node::server::Server;
-use leat_node::strays::LOGGED_NAMES_MAX;
 
 fn local_partitions(server: &Server) -> Vec<Arc<Partition>> {
     let mut local_partitions = server.partitions.all();
@@ -63,23 +62,13 @@ pub fn resolve_lost_state(server: &Server) -> Result<(), Error> {
         server.metadata.is_replicated() && is_unknown && !has_log(server, partition)
     };
     let lost: Vec<&Arc<Partition>> = assigned.iter().filter(may_be_lost).collect();
-    if server.image().level() >= FORCED_RECOVERY_LEVEL {
-        create(server)?;
-        let mut inventory = server.inventory.lock();
-        for partition in &lost {
-            server
-                .env
-                .with_reserve(|| inventory.record(partition.group, InventoryEntry::lost(partition.replica_id)))?;
-        }
-        inventory.sync()?;
-    } else if lost.iter().any(|partition| !partition.is_replicated()) {
-        let names: Vec<String> = lost.iter().filter(|it| !it.is_replicated()).map(|it| it.dir_name()).collect();
-        tracing::error!(
-            partitions = some_of(names.iter().map(String::as_str), LOGGED_NAMES_MAX),
-            "the only replicas of these partitions have no log; any log they had is lost, and they restart \
-             at offset 0"
-        );
+    create(server)?;
+    let mut inventory = server.inventory.lock();
+    for partition in &lost {
+        server.env.with_reserve(|| inventory.record(partition.group, InventoryEntry::lost(partition.replica_id)))?;
     }
+    inventory.sync()?;
+    drop(inventory);
     server.hard_states.lock().resolve_lost_votes(assigned.iter().map(|partition| partition.group))
 }
 
@@ -108,7 +97,7 @@ pub fn mark_unsynced_replicas(server: &Server, journal: &Journal, is_page_cache_
              last records. {ROLLBACK_WARNING}"
         );
     }
-    if is_page_cache_intact || server.image().level() < INTEGRITY_LEVEL {
+    if is_page_cache_intact {
         return Ok(());
     }
     let partitions = mark_votes_lost(server, |it| it.is_replicated() && !it.config().is_durable())?;

@@ -40,8 +40,7 @@ pub async fn reason(server: &Server, partition: &Arc<Partition>) -> Option<Strin
             let brokers = replicas.iter().map(|id| name(*id)).collect::<Vec<_>>().join(", ");
             let advice = match replicas.iter().any(is_down) {
                 true => format!("start them, or if they are lost for good, {remedy}"),
-                false => "they are up, but are still starting, cannot open their logs, or have to be upgraded first"
-                    .to_owned(),
+                false => "they are up, but are still starting or cannot open their logs".to_owned(),
             };
             format!(
                 "waiting for brokers {brokers}, which may have acknowledged records that are missing here; {advice}"

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use leat_metadata::{ApiError, INTEGRITY_LEVEL};
+use leat_metadata::ApiError;
 use leat_node::partition::{Partition, State};
 use leat_node::peers::PeerRequest;
 use leat_node::server::Server;
@@ -34,7 +34,7 @@ impl<'a> Comparison<'a> {
     pub(super) async fn add(&mut self, Step { digest, cleaned, .. }: &Step) {
         let (server, partition) = (self.server, self.partition);
         let is_empty = digest.entries.is_empty() && cleaned.headers.is_empty();
-        if is_empty || !partition.is_ready_leader() || server.image().level() < INTEGRITY_LEVEL {
+        if is_empty || !partition.is_ready_leader() {
             return;
         }
         let (first_index, next_index) = (digest.entries.start, digest.entries.end);

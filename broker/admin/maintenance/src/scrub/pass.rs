@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use leat_disk::throttle::Throttle;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::clock::now_ms;
 use leat_node::partition::{Partition, State};
 use leat_node::server::Server;
@@ -159,7 +158,6 @@ impl Scrubber {
         self.saved_at = Instant::now();
         let (env, directory) = (&self.server.env, &self.server.directory);
         let saved = match self.cursor {
-            _ if self.server.image().level() < INTEGRITY_LEVEL => Ok(()),
             Some(cursor) => cursor.save(env, directory),
             None => Cursor::remove(env, directory),
         };

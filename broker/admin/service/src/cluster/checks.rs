@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leat_controller::health::{BrokerCondition, Evidence, Findings, Tracker, runs_older_release};
+use leat_controller::health::{BrokerCondition, Evidence, Findings, Tracker};
 use leat_controller::{Cluster, Observations, PartitionId, PartitionObservation, Settings};
 use leat_node::peers::{LeaderReport, LiveNodes};
 use leat_node::server::Server;
@@ -158,9 +158,7 @@ impl Checks {
         }
         // A broker that has only just appeared may not have been queried, so it counts as starting.
         for &node in survey.alive.keys().filter(|node| has_queried_brokers && !survey.settled.contains(node)) {
-            if !runs_older_release(&survey.image, node) {
-                conditions.entry(node).or_default();
-            }
+            conditions.entry(node).or_default();
         }
         let (observed, settings) = (announced_leaders(survey), Settings::new(&server.config(), &survey.image));
         let findings = tracker.check(Evidence {

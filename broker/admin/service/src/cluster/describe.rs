@@ -1,7 +1,7 @@
 //! Health, status and restart checks. They need the Describe permission on the cluster, name only
 //! topics that the caller can describe, and work on any broker, also without a metadata leader.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use leat_authorizer::operation::Describe;
@@ -23,11 +23,6 @@ const RESTART_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The same for a status, which can do with an outdated image.
 const STATUS_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How long a restart check waits for a broker's next heartbeat.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
-
-const HEARTBEAT_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The status and the health of a cluster, from the same reports.
 #[derive(Debug)]
@@ -94,7 +89,7 @@ impl<'a> Admin<'a> {
     pub async fn check_restart(self, caller: &Caller, broker: i32) -> Result<RestartCheck> {
         self.authorize_cluster::<Describe>(caller)?;
         let server = self.server;
-        let (synced, silent) = tokio::join!(server.sync_image(RESTART_SYNC_TIMEOUT), silent_older_brokers(server));
+        let synced = server.sync_image(RESTART_SYNC_TIMEOUT).await;
         let image = server.image();
         if synced.is_ok() && image.broker(broker).is_none() {
             let nodes: Vec<String> = image.brokers().map(|broker| broker.node_id.to_string()).collect();
@@ -102,10 +97,7 @@ impl<'a> Admin<'a> {
             return Err(Error::rejected(ErrorCode::BROKER_ID_NOT_REGISTERED, message));
         }
         let request = ReportRequest { includes_replicas: true, includes_problems: false };
-        let check = survey_in_turn(server, request, move |mut survey| {
-            survey.settled.retain(|node| !silent.contains(node));
-            restart_check(&survey, broker, synced.is_ok())
-        });
+        let check = survey_in_turn(server, request, move |survey| restart_check(&survey, broker, synced.is_ok()));
         check.await.ok_or_else(stopping)
     }
 
@@ -158,25 +150,5 @@ fn restart_check(survey: &Survey<'_>, broker: i32, is_image_current: bool) -> Re
         check.blockers.push(format!("Broker {node} cannot confirm that its metadata is current."));
         check.is_safe = false;
     }
-    if survey.alive.keys().any(|&node| health::runs_older_release(&survey.image, node)) {
-        let warning = "Some brokers run an older release, which may count a replica as in sync while it catches up.";
-        check.warnings.push(warning.to_owned());
-    }
     check
-}
-
-/// Waits for the next heartbeat of each broker of an older release, which has no other way to show
-/// that it is alive. Returns those that send none.
-async fn silent_older_brokers(server: &Server) -> Vec<i32> {
-    let (started_at, image, alive) = (Instant::now(), server.image(), server.peers.alive());
-    let older =
-        alive.keys().copied().filter(|&node| node != server.node_id && health::runs_older_release(&image, node));
-    let mut silent: Vec<i32> = older.collect();
-    while silent.iter().any(|node| server.peers.alive().contains_key(node)) && started_at.elapsed() < HEARTBEAT_TIMEOUT
-    {
-        tokio::time::sleep(HEARTBEAT_POLL_INTERVAL).await;
-        let waited = started_at.elapsed();
-        silent.retain(|&node| server.peers.time_since_heartbeat(node).is_none_or(|silence| silence >= waited));
-    }
-    silent
 }

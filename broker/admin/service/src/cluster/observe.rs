@@ -2,12 +2,10 @@
 //!
 //! A leader's list of in-sync replicas can be outdated, so a replica counts only if the leader has
 //! reported it since this call began, knows its broker's current process, and that process
-//! confirms that it follows the leader. Older releases send no report: their word counts once both
-//! brokers have been up for a few seconds.
+//! confirms that it follows the leader.
 
 use std::collections::HashMap;
 
-use leat_controller::health::runs_older_release;
 use leat_controller::{BrokerObservation, Observations, PartitionObservation};
 use leat_node::clock;
 use leat_node::server::Server;
@@ -18,7 +16,7 @@ use super::report::{BrokerReport, ReplicaReport, ReportRequest};
 use super::survey::{Survey, survey};
 
 /// Collects the reports of all live brokers, and what this broker knows of leaders. It waits for
-/// no broker that is down or runs an older release, and at most two seconds for any other.
+/// no broker that is down, and at most two seconds for any other.
 pub async fn observe(server: &Server) -> Observations {
     let request = ReportRequest { includes_replicas: true, includes_problems: false };
     let observed = survey(server, request, |survey| survey.observations()).await;
@@ -82,16 +80,15 @@ impl Survey<'_> {
         else {
             return PartitionObservation { replica_bytes, ..PartitionObservation::default() };
         };
-        let is_trusted = |node: i32| runs_older_release(&self.image, node) && self.settled.contains(&node);
-        let is_known_to_leader = |node: i32| match self.reports.get(&leader) {
-            Some(report) => self.alive.get(&node).is_some_and(|it| report.incarnation_of(node) == Some(*it)),
-            None => is_trusted(leader) && self.settled.contains(&node),
+        let is_known_to_leader = |node: i32| {
+            let known = self.reports.get(&leader).and_then(|report| report.incarnation_of(node));
+            self.alive.get(&node).is_some_and(|it| known == Some(*it))
         };
         let follows =
             |replica: &ReplicaReport| replica.is_usable && (replica.leader, replica.leader_epoch) == (leader, epoch);
-        let confirms = |node: i32| match self.reports.get(&node) {
-            Some(report) => report.is_serving && replicas.iter().any(|(it, replica)| *it == node && follows(replica)),
-            None => is_trusted(node),
+        let confirms = |node: i32| {
+            self.reports.get(&node).is_some_and(|report| report.is_serving)
+                && replicas.iter().any(|(it, replica)| *it == node && follows(replica))
         };
         in_sync.retain(|&node| is_known_to_leader(node) && confirms(node));
         PartitionObservation { leader: Some(leader), in_sync, replica_bytes }

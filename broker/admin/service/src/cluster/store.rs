@@ -2,7 +2,7 @@
 
 use leat_cluster_api::Plan;
 use leat_controller::changes::PlannedChange;
-use leat_metadata::{INTEGRITY_LEVEL, Kind};
+use leat_metadata::Kind;
 use leat_node::server::Server;
 use leat_object_store::{ClaimError, Error as StoreError, layout};
 use leat_protocol::ErrorCode;
@@ -14,17 +14,11 @@ const TAKEOVER_WARNING: &str = "Any other cluster with this id stops uploading a
 
 pub(super) async fn plan_takeover(server: &Server, allows_empty: bool) -> Result<PlannedChange> {
     let conflict = |message: String| Error::rejected(ErrorCode::POLICY_VIOLATION, message);
-    let (node, level) = (server.node_id, server.image().level());
+    let node = server.node_id;
     let Some(store) = server.store() else {
         let plan = Plan { summary: format!("Broker {node} has no object store (leat.remote.url)."), ..Plan::default() };
         return Ok(PlannedChange { plan, ..PlannedChange::default() });
     };
-    if level < INTEGRITY_LEVEL {
-        return Err(conflict(format!(
-            "A takeover needs feature level {INTEGRITY_LEVEL}, and the cluster is at {level}: upgrade all brokers, \
-             then run `leat cluster upgrade`."
-        )));
-    }
     let unreadable = |error: StoreError| conflict(format!("Broker {node} cannot read the object store: {error}"));
     let mut planned = PlannedChange::default();
     match leat_tiering::check_ownership(server, store).await {

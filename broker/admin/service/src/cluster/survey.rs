@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leat_controller::Settings;
-use leat_controller::health::runs_older_release;
 use leat_metadata::Image;
 use leat_node::peers::{LiveNodes, PeerRequest};
 use leat_node::server::Server;
@@ -39,8 +38,8 @@ pub(super) async fn survey<R: Send + 'static>(
     request: ReportRequest,
     evaluate: impl FnOnce(Survey<'_>) -> R + Send + 'static,
 ) -> Option<R> {
-    let (monitor, image, alive) = (Monitor::of(server)?, server.image(), server.peers.alive());
-    let others = alive.keys().filter(|&&node| node != server.node_id && !runs_older_release(&image, node));
+    let (monitor, alive) = (Monitor::of(server)?, server.peers.alive());
+    let others = alive.keys().filter(|&&node| node != server.node_id);
     let remote = join_all(others.map(async |&node| Some((node, request_report(server, node, request).await?))));
     // This broker checks for problems itself, with the reports of the others.
     let local_request = ReportRequest { includes_problems: false, ..request };

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use leat_config::key::{Effect, items};
+use leat_config::key::items;
 use leat_config::{Config, Key, Overrides, broker, group, topic};
 use leat_metadata::record::{BrokerConfigChanged, ConfigEntry, GroupConfigChanged, Kind, TopicConfigChanged};
-use leat_metadata::topics::name;
-use leat_metadata::{
-    CONSUMER_AND_LOGIN_KEYS_LEVEL, GROUP_PROTOCOLS_LEVEL, IGNORED_KEYS_LEVEL, Image, LEAT_FEATURE_NAME, Topic,
-};
+use leat_metadata::topics::{check_configs, name};
+use leat_metadata::{Image, Topic};
 use leat_protocol::ErrorCode;
 
 use super::resource::unknown_type_error;
@@ -127,8 +125,7 @@ impl<'a> Target<'a> {
         Ok(ConfigEntry::set(key, &self.validate_value(config, key, &list.join(","))?))
     }
 
-    /// Checks that the values after `changes` are consistent with each other, and that the
-    /// cluster's feature level supports them.
+    /// Checks that the values after `changes` are consistent with each other.
     pub(super) fn check_consistency(
         &self,
         image: &Image,
@@ -144,24 +141,10 @@ impl<'a> Target<'a> {
             };
         }
         if let Self::Topic(topic) = self {
-            return image
-                .check_topic_configs(&new_overrides, config)
-                .and_then(|()| image.check_tiering(&topic.name, current_overrides, &new_overrides, config))
+            return check_configs(&topic.name, current_overrides, &new_overrides, config)
                 .map_err(|error| invalid_config(error.message));
         }
-        let is_group = matches!(self, Self::Group(_));
-        if is_group && image.level() < GROUP_PROTOCOLS_LEVEL {
-            let message = format!("Group configuration requires {LEAT_FEATURE_NAME} {GROUP_PROTOCOLS_LEVEL}.");
-            return Err(Error::invalid(message));
-        }
-        let mut levels = new_overrides.keys().map(|key| (key, required_level(key)));
-        if let Some((key, level)) = levels.find(|(_, level)| image.level() < *level) {
-            let message = format!(
-                "{key} can be altered once the cluster's {LEAT_FEATURE_NAME} is {level}; see `leat cluster upgrade`."
-            );
-            return Err(Error::invalid(message));
-        }
-        if is_group {
+        if matches!(self, Self::Group(_)) {
             return group::check_together(&new_overrides, config).map_err(invalid_config);
         }
         check_default_cleanup_policy(image, changes)?;
@@ -228,35 +211,4 @@ pub(super) fn loggers_not_stored_error() -> Error {
 
 fn invalid_config(reason: impl ToString) -> Error {
     Error::InvalidConfig(reason.to_string().into())
-}
-
-/// The feature level from which the metadata can have this key of a group or a broker.
-fn required_level(name: &str) -> u32 {
-    if ["consumer.", "sasl.kerberos.", "sasl.login."].iter().any(|prefix| name.starts_with(prefix)) {
-        CONSUMER_AND_LOGIN_KEYS_LEVEL
-    } else if [
-        "leat.fence.",
-        "leat.health.",
-        "leat.scrub.",
-        "leat.sql.enable",
-        "leat.sql.users",
-        "leat.broker.tags",
-        "leat.pipeline.feedback.",
-        "leat.pipeline.held.",
-    ]
-    .iter()
-    .any(|prefix| name.starts_with(prefix))
-    {
-        leat_metadata::INTEGRITY_LEVEL
-    } else if name.starts_with("leat.balancer.") {
-        leat_metadata::CLUSTER_OPERATIONS_LEVEL
-    } else if ["leat.remote.", "leat.backup.", "remote."].iter().any(|prefix| name.starts_with(prefix)) {
-        leat_metadata::TIERED_STORAGE_LEVEL
-    } else if name.starts_with("log.local.retention.")
-        || broker::key(name).is_some_and(|key| key.effect == Effect::Kept)
-    {
-        IGNORED_KEYS_LEVEL
-    } else {
-        0
-    }
 }

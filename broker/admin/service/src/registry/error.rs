@@ -48,7 +48,7 @@ pub enum Error {
     InvalidSubject { name: String, reason: &'static str },
     #[error("Invalid ruleSet: {0}")]
     InvalidRuleSet(String),
-    /// The mode, the feature level or a limit forbids the operation.
+    /// The mode or a limit forbids the operation.
     #[error("{0}")]
     NotPermitted(String),
     #[error("{0}")]

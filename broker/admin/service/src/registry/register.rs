@@ -4,9 +4,9 @@ use leat_authorizer::operation::{AlterConfigs, Describe, Write};
 use leat_authorizer::{Caller, Cluster};
 use leat_metadata::record::SchemaRegistered;
 use leat_metadata::schemas::{Schemas, Version};
-use leat_metadata::{INTEGRITY_LEVEL, Kind, Outcome};
+use leat_metadata::{Kind, Outcome};
 use leat_node::schemas::SchemaCache;
-use leat_schema::{Schema, SchemaType};
+use leat_schema::SchemaType;
 
 use super::candidate::{self, Candidate};
 use super::commit::Plan;
@@ -56,10 +56,9 @@ impl Admin<'_> {
             registry.with_authorizer(|authorizer| authorizer.authorize::<AlterConfigs, _>(Cluster))?;
         }
         let (name, schema) = (subject.clone(), registry.authorize_references(schema)?);
-        let (bytes_max, level) = (self.server.config().leat_schemas_bytes_max, self.server.image().level());
-        let plan = move |cache: &SchemaCache, schemas: &Schemas| {
-            plan(cache, schemas, &name, &schema, options, bytes_max, level)
-        };
+        let bytes_max = self.server.config().leat_schemas_bytes_max;
+        let plan =
+            move |cache: &SchemaCache, schemas: &Schemas| plan(cache, schemas, &name, &schema, options, bytes_max);
         let registered = match self.change_schemas(changes, plan).await? {
             (Registration::Existing(existing), _) => Some(existing),
             (Registration::NewVersion(version), Some(Outcome::SchemaId(id))) => {
@@ -144,7 +143,6 @@ fn plan(
     schema: &NewSchema,
     options: RegisterOptions,
     bytes_max: u64,
-    level: u32,
 ) -> Result<Plan<Registration>> {
     let mode = Mode::in_effect(schemas, Some(subject));
     let is_import = mode == Mode::Import;
@@ -171,11 +169,6 @@ fn plan(
         if options.version.is_some() || contract::property(metadata, VERSION_PROPERTY).is_some() {
             candidate.definition.metadata = Some(contract::with_version(metadata, version)?);
         }
-    }
-    // Older brokers could not parse it.
-    if level < INTEGRITY_LEVEL && matches!(candidate.parse()?, Schema::Protobuf(file) if file.edition().is_some()) {
-        let reason = format!("Protobuf editions need feature level {INTEGRITY_LEVEL}: raise the feature level first.");
-        return Err(Error::InvalidSchema(reason));
     }
     if is_import || options.force {
         candidate.parse()?;

@@ -1,7 +1,5 @@
 //! Describing and altering configurations.
 
-use leat_metadata::LEAT_FEATURE_NAME;
-use leat_metadata::record::{BrokerRegistered, FeatureSet, Kind};
 use leat_protocol::ErrorCode;
 
 use super::{Cluster, codes, status};
@@ -11,7 +9,6 @@ use crate::configs::{
     describe,
 };
 use crate::plan::Plan;
-use crate::topics::NewTopic;
 
 /// Kafka's ids of resource types and operations.
 const TOPIC: i8 = 2;
@@ -211,44 +208,13 @@ fn a_static_broker_config_cannot_be_altered() {
     assert_eq!(codes(&cluster.apply(loggers)), [ErrorCode::INVALID_REQUEST]);
 }
 
-/// Brokers of the previous release would reject every change to a configuration that contains such
-/// a key.
 #[test]
-fn inert_kafka_configs_can_be_altered_once_every_broker_supports_them() {
+fn inert_kafka_configs_can_be_altered() {
     let mut cluster = Cluster::with_brokers(1).with_topic("a", 1);
-    for max_supported_level in [1, 2] {
-        let record =
-            BrokerRegistered { node_id: 0, min_supported_level: 1, max_supported_level, ..BrokerRegistered::default() };
-        cluster.image.apply(&Kind::BrokerRegistered(record).into()).expect("registered");
-        let raised = FeatureSet { name: LEAT_FEATURE_NAME.to_owned(), level: max_supported_level };
-        cluster.image.apply(&Kind::FeatureSet(raised).into()).expect("a level");
-        for key in ["num.io.threads", "log.cleaner.threads"] {
-            let (code, message) = change(&mut cluster, BROKER, "", &[(key, SET, Some("9"))]);
-            assert_eq!(code, if max_supported_level == 1 { ErrorCode::INVALID_REQUEST } else { ErrorCode::NONE });
-            assert!(max_supported_level == 2 || message.contains("once the cluster's leat.version is 2"), "{message}");
-        }
-        assert_eq!(change(&mut cluster, BROKER, "", &[("log.retention.ms", SET, Some("9"))]).0, ErrorCode::NONE);
-        assert_eq!(change(&mut cluster, TOPIC, "a", &[("preallocate", SET, Some("true"))]).0, ErrorCode::NONE);
+    for key in ["num.io.threads", "log.cleaner.threads"] {
+        assert_eq!(change(&mut cluster, BROKER, "", &[(key, SET, Some("9"))]).0, ErrorCode::NONE);
     }
-}
-
-/// Brokers of the previous release would accept records without validating them.
-#[test]
-fn schema_validation_can_be_enabled_once_every_broker_supports_it() {
-    let mut cluster = Cluster::with_brokers(1).with_topic("a", 1);
-    let key = "confluent.value.schema.validation";
-    for (level, expected) in [(3, ErrorCode::INVALID_CONFIG), (4, ErrorCode::NONE)] {
-        let record = BrokerRegistered { min_supported_level: 1, max_supported_level: 4, ..BrokerRegistered::default() };
-        cluster.image.apply(&Kind::BrokerRegistered(record).into()).expect("registered");
-        let raised = FeatureSet { name: LEAT_FEATURE_NAME.to_owned(), level };
-        cluster.image.apply(&Kind::FeatureSet(raised).into()).expect("a level");
-        let topic = NewTopic { configs: vec![(key, Some("true"))], ..NewTopic::with_defaults("b") };
-        let created = status(&cluster.create(&[topic])[0]);
-        for (code, message) in [created, change(&mut cluster, TOPIC, "a", &[(key, SET, Some("true"))])] {
-            assert_eq!(code, expected);
-            assert!(level == 4 || message.contains("once the cluster's leat.version is 4"), "{message}");
-        }
-    }
+    assert_eq!(change(&mut cluster, TOPIC, "a", &[("preallocate", SET, Some("true"))]).0, ErrorCode::NONE);
 }
 
 #[test]

@@ -3,9 +3,9 @@
 use leat_authorizer::operation::Alter;
 use leat_backup::restore::topic::Plan;
 use leat_cluster_api::{Details, RestoreProgress, RestoreTopic, TopicRestore};
+use leat_metadata::Kind;
 use leat_metadata::record::{ConfigEntry, TopicCreated, TopicRestoreStarted};
 use leat_metadata::topics::{NewTopic, TopicPlanner};
-use leat_metadata::{Kind, LEAT_FEATURE_NAME, TOPIC_RESTORE_LEVEL};
 use leat_protocol::{ErrorCode, Uuid};
 
 use crate::audit::Changes;
@@ -42,11 +42,6 @@ impl<'a> Admin<'a> {
     ) -> Result<TopicRestore> {
         self.authorize_cluster::<Alter>(caller)?;
         self.server.refresh_image().await?;
-        if self.server.image().level() < TOPIC_RESTORE_LEVEL {
-            let message =
-                format!("A restore needs {LEAT_FEATURE_NAME} {TOPIC_RESTORE_LEVEL}; see `leat cluster upgrade`.");
-            return Err(Error::Unsupported(message.into()));
-        }
         let plan = leat_backup::restore::topic::plan(self.server, request).await.map_err(rejection)?;
         let Plan { source, replication_factor, configs, description } = plan;
         if !description.topic_id.is_empty() {

@@ -19,7 +19,6 @@ pub(super) fn start(cluster: Cluster<'_>, node: i32, allows_fewer_replicas: bool
         return Ok(PlannedChange::unchanged(format!("Broker {node} has already been removed.")));
     }
     selection::check_broker(image, node)?;
-    selection::require_operations_level(image, "Decommissioning")?;
     let hosted: Vec<_> = all_partitions(image).filter(|source| source.partition.replica_on(node).is_some()).collect();
     let replicas = count(hosted.len(), "replica");
     let running = image.inactive_brokers().find(|it| it.node_id == node && is_decommissioning(image, node));
@@ -131,7 +130,6 @@ pub(super) fn cancel(cluster: Cluster<'_>, node: i32) -> Result<PlannedChange, A
         )));
     }
     selection::check_broker(image, node)?;
-    selection::require_operations_level(image, "Decommissioning")?;
     if !is_decommissioning(image, node) {
         return Ok(PlannedChange::unchanged(format!("Broker {node} is not being decommissioned.")));
     }

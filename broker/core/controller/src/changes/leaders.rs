@@ -89,7 +89,6 @@ pub(super) fn end_maintenance(cluster: Cluster<'_>, node: i32) -> Result<Planned
 /// The mode of a broker whose maintenance can start or end.
 fn maintenance_mode(cluster: Cluster<'_>, node: i32) -> Result<BrokerMode, ApiError> {
     selection::check_broker(cluster.image, node)?;
-    selection::require_operations_level(cluster.image, "Maintenance")?;
     match cluster.image.broker_mode(node) {
         BrokerMode::Decommissioning => Err(conflict(format!(
             "Broker {node} is being decommissioned; `leat cluster decommission {node} --cancel` returns it to service."

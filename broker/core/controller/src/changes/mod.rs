@@ -60,7 +60,7 @@ pub fn plan(cluster: Cluster<'_>, change: &Change) -> Result<PlannedChange, ApiE
             replicas::set_replication_factor(cluster, topic, usize::from(*replication_factor))?
         }
         Change::CancelMoves { topic, partitions } => replicas::cancel_moves(cluster, &selected(topic, partitions)?),
-        Change::Pin { topic, partitions, pinned } => replicas::pin(cluster, &selected(topic, partitions)?, *pinned)?,
+        Change::Pin { topic, partitions, pinned } => replicas::pin(&selected(topic, partitions)?, *pinned)?,
         Change::ElectLeaders { topic, partitions } => leaders::elect(cluster, &selected(topic, partitions)?),
         Change::RaiseFeatureLevel { level } => settings::raise_feature_level(cluster, *level)?,
         Change::StartMaintenance { broker, force } => leaders::start_maintenance(cluster, *broker, *force)?,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use leat_cluster_api::{Assignment, Plan};
 use leat_metadata::record::{PartitionReassigned, PartitionsPinned, Placement};
-use leat_metadata::{ApiError, CLUSTER_OPERATIONS_LEVEL, Kind, Record, Topic};
+use leat_metadata::{ApiError, Kind, Record, Topic};
 use leat_protocol::ErrorCode;
 
 use super::effect::ReplicaMove;
@@ -72,17 +72,15 @@ fn place_manually(
     moves: &[ReplicaMove<'_>],
     unmoved: &[TopicPartition<'_>],
 ) -> Result<PlannedChange, ApiError> {
-    let can_pin = cluster.image.level() >= CLUSTER_OPERATIONS_LEVEL;
-    let unpinned: Vec<_> = unmoved.iter().copied().filter(|it| can_pin && !it.partition.is_pinned).collect();
+    let unpinned: Vec<_> = unmoved.iter().copied().filter(|it| !it.partition.is_pinned).collect();
     let moved = count(moves.len(), "partition");
     let summary = match (moves.len(), unpinned.len()) {
         (0, 0) => return Ok(PlannedChange::unchanged("The replicas are already there, or moving there.")),
         (0, pins) => format!("Pin {}; no replica has to move.", count(pins, "partition")),
-        (_, 0) if !can_pin => format!("Move {moved}."),
         (_, 0) => format!("Move and pin {moved}."),
         (_, pins) => format!("Move and pin {moved}, and pin {pins} more in place."),
     };
-    let mut records = move_records(cluster, moves, |nodes| Placement::manual(cluster.image, nodes))?;
+    let mut records = move_records(cluster, moves, Placement::manual)?;
     records.extend(pin_records(&unpinned, true));
     Ok(PlannedChange::new(plan_with_warnings(cluster, summary, moves), records))
 }
@@ -177,12 +175,7 @@ pub(super) fn cancel_moves(cluster: Cluster<'_>, selected: &[TopicPartition<'_>]
     PlannedChange::new(plan, moves.iter().map(|it| reassigned(&it.source, None)).collect())
 }
 
-pub(super) fn pin(
-    cluster: Cluster<'_>,
-    selected: &[TopicPartition<'_>],
-    is_pinned: bool,
-) -> Result<PlannedChange, ApiError> {
-    selection::require_operations_level(cluster.image, "Pinning")?;
+pub(super) fn pin(selected: &[TopicPartition<'_>], is_pinned: bool) -> Result<PlannedChange, ApiError> {
     let differs = |it: &TopicPartition<'_>| {
         let after_cancellation = it.partition.reassignment.as_ref().map(|reassignment| reassignment.was_pinned);
         it.partition.is_pinned != is_pinned || after_cancellation == Some(!is_pinned)

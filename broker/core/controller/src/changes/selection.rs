@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use leat_metadata::record::BrokerMode;
-use leat_metadata::{ApiError, CLUSTER_OPERATIONS_LEVEL, Image, Partition, Replica, Topic};
+use leat_metadata::{ApiError, Image, Partition, Replica, Topic};
 use leat_protocol::ErrorCode;
 
 use super::{broker_list, invalid};
@@ -142,22 +142,6 @@ pub(super) fn check_targets(image: &Image, nodes: &[i32]) -> Result<(), ApiError
          `leat cluster decommission {node} --cancel`."
     );
     Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
-}
-
-/// Checks that every broker knows the records of modes and pins.
-pub(super) fn require_operations_level(image: &Image, feature: &str) -> Result<(), ApiError> {
-    require_level(image, CLUSTER_OPERATIONS_LEVEL, feature)
-}
-
-pub(super) fn require_level(image: &Image, required: u32, feature: &str) -> Result<(), ApiError> {
-    let level = image.level();
-    if level >= required {
-        return Ok(());
-    }
-    Err(super::conflict(format!(
-        "{feature} needs feature level {required}, and the cluster is at {level}: upgrade all \
-         brokers, then run `leat cluster upgrade`."
-    )))
 }
 
 pub(super) fn is_decommissioning(image: &Image, node: i32) -> bool {

@@ -2,11 +2,11 @@
 
 use leat_cluster_api::Plan;
 use leat_metadata::record::{BrokerConfigChanged, ConfigEntry, FeatureSet};
-use leat_metadata::{ApiError, CLUSTER_OPERATIONS_LEVEL, Kind, LEAT_FEATURE_NAME, Record, SUPPORTED_LEVELS};
+use leat_metadata::{ApiError, Kind, LEAT_FEATURE_NAME, Record, SUPPORTED_LEVELS};
 use leat_protocol::ErrorCode;
 
 use super::effect::ReplicaMove;
-use super::selection::{self, all_partitions, is_alive};
+use super::selection::{all_partitions, is_alive};
 use super::warnings::plan_with_warnings;
 use super::{PlannedChange, broker_list, count};
 use crate::{Cluster, Settings, planner};
@@ -36,16 +36,11 @@ pub(super) fn raise_feature_level(cluster: Cluster<'_>, requested: Option<u32>) 
     if !down.is_empty() {
         warnings.push(format!("The release of {} is known only from before it went down.", broker_list(down)));
     }
-    if current < CLUSTER_OPERATIONS_LEVEL && level >= CLUSTER_OPERATIONS_LEVEL {
-        warnings
-            .push("An upgraded cluster does not balance itself until you run `leat cluster balance on`.".to_owned());
-    }
     let summary = format!("Raise the feature level from {current} to {level}.");
     Ok(PlannedChange::new(Plan { summary, warnings, ..Plan::default() }, vec![record]))
 }
 
 pub(super) fn set_balancing(cluster: Cluster<'_>, is_enabled: bool) -> Result<PlannedChange, ApiError> {
-    selection::require_operations_level(cluster.image, "Automatic balancing")?;
     let records = balancing_records(cluster, is_enabled);
     if !is_enabled {
         let summary = match records.is_empty() {
@@ -88,10 +83,11 @@ fn balancing_records(cluster: Cluster<'_>, is_enabled: bool) -> Vec<Record> {
 fn balancing_warnings(cluster: Cluster<'_>) -> Vec<String> {
     let (image, mut warnings) = (cluster.image, Vec::new());
     if !image.balances_by_default() && !cluster.settings.is_balancing_enabled {
-        warnings.push(format!(
-            "Replicas that were placed manually below feature level {CLUSTER_OPERATIONS_LEVEL} are not pinned, so \
+        warnings.push(
+            "Replicas that were placed manually below feature level 4 are not pinned, so \
              they may move: run `leat cluster pin` for their topics first."
-        ));
+                .to_owned(),
+        );
     }
     let pinned = all_partitions(image).filter(|source| source.partition.is_pinned).count();
     if pinned > 0 {

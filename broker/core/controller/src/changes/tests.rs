@@ -333,15 +333,9 @@ fn a_decommissioning_never_loses_data_or_the_metadata_majority() {
 }
 
 #[test]
-fn an_upgraded_cluster_moves_without_pins_and_balances_only_when_told() {
+fn an_upgraded_cluster_balances_only_when_told() {
     let mut cluster = Fixture::new(3, 3).with_topic("t", &[&[1][..]; 12]);
     let balance = |enabled| Change::SetBalancing { enabled };
-    for change in [pin_all(true), maintain(1, true), decommission(3, true), balance(true)] {
-        cluster.assert_rejected(&change, "`leat cluster upgrade`");
-    }
-    cluster.execute(&reassign(&[("t", 0, &[2]), ("t", 1, &[1])]));
-    assert!(cluster.placements().iter().all(|(_, is_pinned)| !is_pinned));
-
     let upgrade = Change::RaiseFeatureLevel { level: None };
     cluster.register(2, 3);
     cluster.assert_rejected(&upgrade, "Broker 2 supports feature levels 1 to 3");

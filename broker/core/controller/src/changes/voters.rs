@@ -3,7 +3,7 @@
 
 use leat_cluster_api::Plan;
 use leat_metadata::record::VotersPinned;
-use leat_metadata::{ApiError, INTEGRITY_LEVEL, Kind, METADATA_VOTERS_MAX};
+use leat_metadata::{ApiError, Kind, METADATA_VOTERS_MAX};
 
 use super::{PlannedChange, broker_list, conflict, invalid, selection};
 use crate::{Cluster, health};
@@ -23,7 +23,6 @@ pub(super) fn pin(cluster: Cluster<'_>, brokers: &[i32]) -> Result<PlannedChange
     if nodes == image.pinned_voters() {
         return Ok(PlannedChange::unchanged(format!("The metadata voters are {}.", state(&nodes))));
     }
-    selection::require_level(image, INTEGRITY_LEVEL, "Choosing the voters")?;
     if let Some(node) = nodes.iter().find(|node| !selection::is_alive(cluster, **node)) {
         return Err(conflict(format!("Broker {node} is down: start it, or choose another voter.")));
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use leat_cluster_api::BalancerState;
 use leat_metadata::record::BrokerMode;
-use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image, Record};
+use leat_metadata::{Image, Record};
 
 use super::moves::{self, Moves, Purpose, Slots};
 use super::stability::Stability;
@@ -158,13 +158,6 @@ impl Balancer {
     }
 
     pub(super) fn state(&self, cluster: Cluster<'_>, moves: &Moves, stability: &Stability) -> (BalancerState, String) {
-        if cluster.image.level() < CLUSTER_OPERATIONS_LEVEL {
-            let remedy = "raise it with `leat cluster upgrade`";
-            return (
-                BalancerState::Off,
-                format!("Balancing needs feature level {CLUSTER_OPERATIONS_LEVEL}; {remedy}."),
-            );
-        }
         if !cluster.settings.is_balancing_enabled {
             return (BalancerState::Off, "`leat cluster balance on` turns it on.".to_owned());
         }

@@ -17,7 +17,7 @@ mod stability;
 mod tests;
 
 use leat_cluster_api::BalancerStatus;
-use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image, Record};
+use leat_metadata::{Image, Record};
 
 pub use self::decommission::{NoLiveMajority, plan_unregistration};
 
@@ -42,9 +42,6 @@ impl Controller {
     /// Whether [`Controller::step`] may have something to do. Of the observations, this needs only
     /// the time and the live brokers' incarnations, so it is cheap enough to call continually.
     pub fn is_due(&mut self, cluster: Cluster<'_>) -> bool {
-        if cluster.image.level() < CLUSTER_OPERATIONS_LEVEL {
-            return false;
-        }
         self.update(cluster);
         let has_work = decommission::brokers(cluster.image).next().is_some()
             || self.balancer.has_work(cluster, &self.moves, &self.stability);
@@ -54,9 +51,6 @@ impl Controller {
     /// The records to commit next. Each is rejected if an operator has meanwhile changed what it
     /// was planned from; none has to be committed for the next step to be correct.
     pub fn step(&mut self, cluster: Cluster<'_>) -> Vec<Record> {
-        if cluster.image.level() < CLUSTER_OPERATIONS_LEVEL {
-            return Vec::new();
-        }
         self.update(cluster);
         self.stepped_at_ms = Some(cluster.observed.now_ms);
         let mut slots = self.moves.free_slots(cluster);

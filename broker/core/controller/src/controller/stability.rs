@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_metadata::record::BrokerMode;
 
 use super::has_elapsed;
@@ -94,7 +93,6 @@ fn obstacle(brokers: &BTreeMap<i32, (BrokerMode, Option<u64>)>, moves: &Moves) -
 
 /// Moves would put several replicas into the real rack of a broker that has lost its label.
 fn missing_racks(cluster: Cluster<'_>) -> Option<String> {
-    let waits = cluster.image.level() >= INTEGRITY_LEVEL && !cluster.settings.accepts_missing_racks;
-    let problem = crate::health::missing_racks(cluster.image).filter(|_| waits)?;
+    let problem = crate::health::missing_racks(cluster.image).filter(|_| !cluster.settings.accepts_missing_racks)?;
     Some(format!("{}. See `leat cluster health`.", problem.summary))
 }

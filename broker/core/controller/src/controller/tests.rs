@@ -83,7 +83,7 @@ impl Fixture {
 
     /// An operator's move, or its cancellation.
     fn reassign(&mut self, partition: i32, target: Option<&[i32]>) {
-        let target = target.map(|nodes| Placement::manual(&self.image, nodes.to_vec()));
+        let target = target.map(|nodes| Placement::manual(nodes.to_vec()));
         let topic_id = TOPIC.as_bytes().to_vec();
         self.apply(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition, target }));
     }

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use leat_cluster_api::{Disk, Problem, ProblemKind, Severity};
+use leat_metadata::Image;
 use leat_metadata::record::BrokerMode;
-use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image};
 
 use super::Evidence;
-use super::problem::{NAMED_TOPICS_MAX, operations_command, problem};
+use super::problem::{NAMED_TOPICS_MAX, problem};
 use super::text::subject;
 use crate::Cluster;
 
@@ -20,12 +20,6 @@ const NOT_FULL_BYTES_MIN: u64 = 256 << 20;
 /// The highest feature level that all brokers support.
 pub fn feature_level_max(image: &Image) -> u32 {
     image.brokers().map(|broker| broker.levels.max_level).min().unwrap_or(0).max(image.level())
-}
-
-/// Whether a broker last registered with a release that sends no reports.
-pub fn runs_older_release(image: &Image, node: i32) -> bool {
-    let is_older = |level: u32| level.max(image.level()) < CLUSTER_OPERATIONS_LEVEL;
-    image.broker(node).is_some_and(|broker| is_older(broker.levels.max_level))
 }
 
 pub(super) fn problems(evidence: Evidence<'_>) -> Vec<Problem> {
@@ -67,11 +61,10 @@ fn down(cluster: Cluster<'_>, node: i32) -> Option<Problem> {
     let detail = "It sends no heartbeats: it has stopped, or the network to it has failed.";
     let (if_lost, command) = match can_be_replaced(cluster.image, node) {
         _ if mode == BrokerMode::Decommissioning => ("let its decommissioning finish", None),
-        true => ("decommission it", operations_command(cluster, format!("leat cluster decommission {node}"))),
+        true => ("decommission it", Some(format!("leat cluster decommission {node}"))),
         false => ("start it with an empty data directory, or add a broker and then decommission it", None),
     };
     let remedy = format!("Start the broker, or check the network to its peer port. If it is lost for good, {if_lost}.");
-    let command = command.filter(|_| cluster.image.level() >= CLUSTER_OPERATIONS_LEVEL);
     Some(Problem { command, ..problem(ProblemKind::BrokerDown, format!("Broker {node} is down"), detail, remedy) })
 }
 
@@ -84,7 +77,7 @@ fn can_be_replaced(image: &Image, node: i32) -> bool {
 }
 
 fn unresponsive(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
-    let (image, kind) = (evidence.cluster.image, ProblemKind::BrokerNotResponding);
+    let kind = ProblemKind::BrokerNotResponding;
     evidence.cluster.observed.brokers.get(&node)?;
     let notice =
         |summary, detail, remedy| Problem { severity: Severity::Notice, ..problem(kind, summary, detail, remedy) };
@@ -94,11 +87,6 @@ fn unresponsive(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
             format!("Broker {node} is starting or stopping"),
             "It serves no clients, or has just reconnected and not reported yet.",
             "If this lasts or recurs, read the broker's log, and check its network.",
-        )),
-        None if runs_older_release(image, node) => Some(notice(
-            format!("Broker {node} runs an older release"),
-            "It does not report its disk and its replicas, so their problems are not listed.",
-            "Finish the rolling upgrade.",
         )),
         None => evidence.has_queried_brokers.then(|| {
             let detail = "It does not count as down, but has not responded in time. Its figures are missing.";
@@ -178,7 +166,7 @@ fn disk(cluster: Cluster<'_>, node: i32) -> Option<Problem> {
     let command =
         if cluster.settings.is_balancing_enabled { "leat cluster balance" } else { "leat cluster balance on" };
     let remedy = format!("{remedy} The balancer moves replicas to brokers that have space.");
-    Some(Problem { command: operations_command(cluster, command), remedy, ..found })
+    Some(Problem { command: Some(command.to_owned()), remedy, ..found })
 }
 
 fn maintenance(cluster: Cluster<'_>, node: i32) -> Option<Problem> {

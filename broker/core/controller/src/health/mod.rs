@@ -25,7 +25,7 @@ mod tests;
 mod text;
 mod tracker;
 
-pub use self::brokers::{feature_level_max, runs_older_release};
+pub use self::brokers::feature_level_max;
 pub use self::moves::moves;
 pub use self::quorum::{has_metadata_quorum, metadata_partition};
 pub(crate) use self::racks::{missing as missing_racks, rack_count, rack_name};

@@ -8,7 +8,7 @@ use leat_metadata::record::{BrokerMode, BrokerModeChanged, TopicRole};
 use leat_metadata::{Image, Partition};
 
 use super::Evidence;
-use super::problem::{AffectedPartitions, operations_command, problem};
+use super::problem::{AffectedPartitions, problem};
 use super::text::{counted, subject};
 use crate::Cluster;
 
@@ -83,7 +83,7 @@ fn rack_violations(evidence: Evidence<'_>) -> Option<Problem> {
     let detail = "The failure of one rack takes more of their replicas than it has to.";
     Some(Problem {
         severity,
-        command: operations_command(cluster, command),
+        command: Some(command),
         topics: affected.topics,
         ..problem(ProblemKind::RackViolations, summary, detail, remedy)
     })
@@ -120,7 +120,7 @@ fn imbalance(cluster: Cluster<'_>) -> Option<Problem> {
         format!("Broker {most} has {replicas} and broker {fewest} has {}, and balancing is off.", count(&fewest).0);
     let summary = "Replicas are spread unevenly".to_owned();
     let found = problem(ProblemKind::Imbalance, summary, detail, "Turn balancing on, or move partitions.");
-    Some(Problem { command: operations_command(cluster, "leat cluster balance on"), ..found })
+    Some(Problem { command: Some("leat cluster balance on".to_owned()), ..found })
 }
 
 /// A broker that leads too few partitions, which only an operator's election changes.

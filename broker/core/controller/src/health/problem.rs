@@ -1,10 +1,9 @@
 //! The parts from which problems are built.
 
 use leat_cluster_api::{Problem, ProblemKind, Severity};
-use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Topic};
+use leat_metadata::Topic;
 
 use super::Evidence;
-use crate::Cluster;
 
 /// The number of affected topics that a problem names.
 pub(super) const NAMED_TOPICS_MAX: usize = 5;
@@ -58,10 +57,4 @@ pub(super) fn problem(
         since: i64::MAX,
         ..Problem::default()
     }
-}
-
-/// `command`, or the command that enables it if the feature level is too low.
-pub(super) fn operations_command(cluster: Cluster<'_>, command: impl Into<String>) -> Option<String> {
-    let is_enabled = cluster.image.level() >= CLUSTER_OPERATIONS_LEVEL;
-    Some(if is_enabled { command.into() } else { "leat cluster upgrade".to_owned() })
 }

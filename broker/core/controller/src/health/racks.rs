@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use leat_cluster_api::{Problem, ProblemKind, Severity};
-use leat_metadata::{INTEGRITY_LEVEL, Image, Partition};
+use leat_metadata::{Image, Partition};
 
 use super::problem::{AffectedPartitions, problem};
 use super::text::counted;
@@ -59,9 +59,6 @@ pub(super) fn majorities(evidence: Evidence<'_>) -> Option<Problem> {
         () if counts.is_empty() => return None,
         () if rack_count < REDUNDANT_COUNT_MIN => ("Add a broker in a third rack.", None),
         () if of_metadata.is_empty() => ("Give them three or five replicas, in at least three racks.", Some("balance")),
-        () if image.level() < INTEGRITY_LEVEL => {
-            ("Finish the upgrade, so that the voters are spread.", Some("upgrade"))
-        }
         () if image.pinned_voters().is_empty() => ("The voters are spread once all brokers are up.", None),
         () => ("Pin voters in other racks, or let the cluster choose them.", Some("voters --auto")),
     };

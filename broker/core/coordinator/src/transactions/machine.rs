@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use leat_config::Config;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_protocol::records::{Marker, MarkerCheck};
 use leat_protocol::{ErrorCode, Str, wire};
 use tokio::sync::mpsc;
@@ -52,7 +51,6 @@ pub struct Transactions {
     settings: Settings,
     /// This coordinator's epoch, for the markers of transactions without a number.
     coordinator_epoch: i32,
-    feature_level: u32,
     /// The channel for requests to write markers.
     marker_requests: mpsc::UnboundedSender<MarkerRequest>,
     pub(super) entries: BTreeMap<Str, Entry>,
@@ -165,7 +163,6 @@ impl Transactions {
         Transactions {
             settings,
             coordinator_epoch,
-            feature_level: 0,
             marker_requests,
             entries,
             timers,
@@ -238,7 +235,7 @@ impl Transactions {
 
     /// Adds partitions to the transaction. The producer's next queued additions share the write.
     fn add_partitions(&mut self, id: &Str, operation: Operation, now: Now, writes: &mut Writes) {
-        let Operation::AddPartitions { producer, partitions, is_version_2_enabled, reply } = operation else { return };
+        let Operation::AddPartitions { producer, partitions, reply } = operation else { return };
         let Some(entry) = self.entries.get_mut(id) else { return };
         let current = &entry.transaction;
         let is_open = current.state == State::Ongoing;
@@ -260,7 +257,7 @@ impl Transactions {
             (next.state, next.started_ms) = (State::Ongoing, now.wall_ms);
             next.partitions.clear();
         }
-        next.is_epoch_bumped = is_version_2_enabled;
+        next.is_epoch_bumped = true;
         next.partitions.extend(partitions);
         let mut replies = vec![reply];
         let is_addition = |(_, queued): &mut (u64, Operation)| matches!(queued, Operation::AddPartitions { producer: sender, .. } if *sender == producer);
@@ -314,12 +311,10 @@ impl Transactions {
 
     pub(super) fn save(&mut self, id: &Str, mut next: Transaction, action: SaveAction, now: Now, writes: &mut Writes) {
         next.updated_ms = now.wall_ms;
-        if self.feature_level >= INTEGRITY_LEVEL || next.history.is_some() {
-            if self.get(id).is_none_or(|current| current.producer_id != next.producer_id) {
-                next.history = Some(History::default());
-            }
-            next.history.get_or_insert_with(|| History::after_epoch(self.coordinator_epoch, next.producer_epoch));
+        if self.get(id).is_none_or(|current| current.producer_id != next.producer_id) {
+            next.history = Some(History::default());
         }
+        next.history.get_or_insert_with(|| History::after_epoch(self.coordinator_epoch, next.producer_epoch));
         let record = record::encode_key(id).and_then(|key| Ok((key, Some(next.encode()?))));
         let records = match record {
             Ok(record) => vec![record],
@@ -484,10 +479,6 @@ impl StateMachine for Transactions {
 
     fn replay_rollback(&mut self) {
         self.entries.values_mut().for_each(|entry| entry.transaction.is_rolled_back = true);
-    }
-
-    fn set_feature_level(&mut self, level: u32) {
-        self.feature_level = level;
     }
 
     fn start(&mut self, now: Now) {

@@ -71,13 +71,7 @@ pub enum Operation {
         reply: ReplySender<Result<Producer, ErrorCode>>,
     },
     /// AddPartitionsToTxn: adds partitions to the transaction.
-    AddPartitions {
-        producer: Producer,
-        partitions: BTreeSet<(Str, i32)>,
-        /// Whether the feature level allows the records of transaction version 2.
-        is_version_2_enabled: bool,
-        reply: ReplySender<ErrorCode>,
-    },
+    AddPartitions { producer: Producer, partitions: BTreeSet<(Str, i32)>, reply: ReplySender<ErrorCode> },
     /// EndTxn: commits or aborts the transaction.
     End { producer: Producer, committed: bool, reply: ReplySender<ErrorCode> },
     /// Like `End`, and the producer gets a new epoch, or a new id, for its next transaction

@@ -32,7 +32,6 @@ struct Harness {
     pending: Vec<Write<Completion>>,
     monotonic_ms: u64,
     epoch: i32,
-    feature_level: u32,
     new_producer_id: i64,
 }
 
@@ -52,7 +51,6 @@ impl Harness {
             pending: Vec::new(),
             monotonic_ms: 0,
             epoch: 1,
-            feature_level: 4,
             new_producer_id: 100,
         }
     }
@@ -63,7 +61,6 @@ impl Harness {
 
     fn step(&mut self, request: Request) {
         let now = self.now();
-        self.machine.set_feature_level(self.feature_level);
         self.machine.step(request, now, &mut self.pending);
     }
 
@@ -141,7 +138,7 @@ impl Harness {
     fn add(&mut self, id: &str, producer: Producer, partition: i32) -> Code {
         let (reply, response) = oneshot::channel();
         let partitions = BTreeSet::from([(Str::from_static("t"), partition)]);
-        self.submit(id, Operation::AddPartitions { producer, partitions, is_version_2_enabled: true, reply });
+        self.submit(id, Operation::AddPartitions { producer, partitions, reply });
         response
     }
 
@@ -193,7 +190,14 @@ fn transaction_is_prepared_before_markers_and_completed_after() {
     let marker = Marker { committed: true, coordinator_epoch: 1 };
     assert_eq!(
         request,
-        MarkerRequest { id: "a".into(), marker_request_id: 1, producer, marker, check: None, partitions }
+        MarkerRequest {
+            id: "a".into(),
+            marker_request_id: 1,
+            producer,
+            marker,
+            check: Some(MarkerCheck::Number),
+            partitions
+        }
     );
     assert_eq!((added.try_recv(), harness.state("a")), (Ok(ErrorCode::NONE), State::Ongoing));
     assert_eq!(harness.machine.get("a").unwrap().partitions.len(), 1);
@@ -317,7 +321,7 @@ fn next_coordinator_resends_markers() {
     assert!(harness.marker_requests.try_recv().is_ok());
     harness.reload();
     let request = harness.write_all_markers().remove(0);
-    assert_eq!(request.marker, Marker { committed: true, coordinator_epoch: 2 });
+    assert_eq!(request.marker, Marker { committed: true, coordinator_epoch: 1 }, "the transaction keeps its number");
     assert_eq!(harness.state("a"), State::CompleteCommit);
     // A report about the previous coordinator's marker request does not end the open transaction.
     drop(harness.add("a", producer, 0));

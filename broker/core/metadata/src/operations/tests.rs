@@ -28,7 +28,7 @@ fn cluster(level: u32) -> Image {
         image.apply(&Kind::BrokerRegistered(broker).into()).unwrap();
     }
     set_level(&mut image, level);
-    let partitions = vec![Placement::new(vec![1]), Placement::manual(&image, vec![1])];
+    let partitions = vec![Placement::new(vec![1]), Placement::manual(vec![1])];
     let topic =
         TopicCreated { name: "t".into(), id: topic_id(), partitions, configs: Vec::new(), ..Default::default() };
     image.apply(&Kind::TopicCreated(topic).into()).unwrap();
@@ -46,7 +46,7 @@ fn reassign(image: &mut Image, partition: i32, target: Option<Placement>) {
 }
 
 fn move_manually(image: &mut Image, partition: i32, node: i32) {
-    reassign(image, partition, Some(Placement::manual(image, vec![node])));
+    reassign(image, partition, Some(Placement::manual(vec![node])));
 }
 
 fn pin(image: &mut Image, partitions: &[i32], is_pinned: bool) -> Result<Outcome, RecordError> {
@@ -106,11 +106,8 @@ fn pinning_during_a_move_outlasts_its_cancellation() {
 }
 
 #[test]
-fn below_level_4_nothing_is_pinned_or_vacated_and_an_upgrade_does_not_start_balancing() {
+fn an_upgrade_does_not_start_balancing() {
     let mut image = cluster(3);
-    move_manually(&mut image, 0, 2);
-    assert_eq!(pins(&image), [false, false]);
-    assert!(!image.is_vacated(1));
     set_level(&mut image, 4);
     assert!(!image.balances_by_default());
     assert!(cluster(4).balances_by_default());

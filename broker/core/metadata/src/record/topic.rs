@@ -3,7 +3,6 @@
 use prost::Message;
 
 use super::ConfigEntry;
-use crate::{CLUSTER_OPERATIONS_LEVEL, Image};
 
 /// A topic is created. Its replicas get their ids when the record is applied, in this order.
 #[derive(Clone, PartialEq, Message)]
@@ -58,8 +57,8 @@ impl Placement {
     }
 
     /// Brokers that an operator chose.
-    pub fn manual(image: &Image, nodes: Vec<i32>) -> Self {
-        Self { nodes, pins: image.level() >= CLUSTER_OPERATIONS_LEVEL }
+    pub fn manual(nodes: Vec<i32>) -> Self {
+        Self { nodes, pins: true }
     }
 }
 

@@ -6,10 +6,11 @@ use prost::Message;
 
 use super::{CHARGED_BYTES_MIN, SUBJECT_SHARE_DIVISOR, Version};
 use super::{COUNT_MAX, DEFINITION_BYTES_MAX, SUBJECT_VERSIONS_MAX, Schemas, StoredSchema, Subject};
+use crate::level::{INTEGRITY_LEVEL, SCHEMA_REGISTRY_LEVEL};
 use crate::record::{
     SchemaDefinition, SchemaRegistered, SchemaVersionsDeleted, SubjectSettings, SubjectSettingsChanged,
 };
-use crate::{INTEGRITY_LEVEL, Image, LEAT_FEATURE_NAME, Outcome, RecordError, SCHEMA_REGISTRY_LEVEL};
+use crate::{Image, LEAT_FEATURE_NAME, Outcome, RecordError};
 
 /// Why a record of the schema registry was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -8,7 +8,7 @@ use leat_protocol::{ErrorCode, Uuid};
 use super::placement::{self, assign_new_topic};
 use super::{CREATED_PARTITIONS_MAX, name};
 use crate::record::{ConfigEntry, Kind, Placement, TopicCreated, TopicRole};
-use crate::{ApiError, Image, LEAT_FEATURE_NAME, Placer, SCHEMA_REGISTRY_LEVEL};
+use crate::{ApiError, Image, Placer};
 
 /// A topic that does not exist yet.
 #[derive(Clone, Debug, Default)]
@@ -79,9 +79,8 @@ impl<'a> TopicPlanner<'a> {
             ));
         }
         let configs = new_topic.overrides()?;
-        self.image.check_topic_configs(&configs, self.config)?;
-        self.image.check_tiering(new_topic.name, &Overrides::new(), &configs, self.config)?;
-        let role = if self.image.level() >= crate::INTEGRITY_LEVEL { new_topic.role } else { TopicRole::User };
+        check_configs(new_topic.name, &Overrides::new(), &configs, self.config)?;
+        let role = new_topic.role;
         self.placer.set_role(role);
         let partitions = if new_topic.assignments.is_empty() {
             assign_new_topic(&mut self.placer, self.config, new_topic.partitions, new_topic.replication_factor)?
@@ -100,38 +99,14 @@ impl<'a> TopicPlanner<'a> {
     }
 }
 
-impl Image {
-    /// Checks that a topic's values are consistent with each other, and that every broker knows
-    /// their keys: one that does not would accept records without validating them.
-    pub fn check_topic_configs(&self, configs: &Overrides, config: &Config) -> Result<(), ApiError> {
-        if let Some(key) = configs.keys().find(|key| self.level() < SCHEMA_REGISTRY_LEVEL && topic::is_schema_key(key))
-        {
-            let message = format!(
-                "{key} can be set once the cluster's {LEAT_FEATURE_NAME} is {SCHEMA_REGISTRY_LEVEL}; see \
-                 `leat cluster upgrade`."
-            );
-            return Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
-        }
-        Ok(topic::check_together(configs, config)?)
+/// Checks the values of a topic whose overrides change from `old` to `new`.
+pub fn check_configs(name: &str, old: &Overrides, new: &Overrides, config: &Config) -> Result<(), ApiError> {
+    topic::check_together(new, config)?;
+    if crate::is_internal(name) && new.get("remote.storage.enable").is_some_and(|value| value == "true") {
+        let message = format!("{name} is an internal topic, which cannot have remote.storage.enable=true.");
+        return Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
     }
-
-    /// Checks the tiering keys of a topic whose overrides change from `old` to `new`.
-    pub fn check_tiering(&self, name: &str, old: &Overrides, new: &Overrides, config: &Config) -> Result<(), ApiError> {
-        let invalid = |message: String| Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
-        // Every release accepts `false`.
-        let enabled = new.iter().find(|(key, value)| key.starts_with("remote.") && *value == "true");
-        if let Some((key, _)) = enabled.filter(|_| self.level() < crate::TIERED_STORAGE_LEVEL) {
-            return invalid(format!(
-                "Tiered storage ({key}) can be used once the cluster's {LEAT_FEATURE_NAME} is {}; see \
-                 `leat cluster upgrade`.",
-                crate::TIERED_STORAGE_LEVEL
-            ));
-        }
-        if crate::is_internal(name) && new.get("remote.storage.enable").is_some_and(|value| value == "true") {
-            return invalid(format!("{name} is an internal topic, which cannot have remote.storage.enable=true."));
-        }
-        Ok(leat_config::remote::check_tiering(old, new, config)?)
-    }
+    Ok(leat_config::remote::check_tiering(old, new, config)?)
 }
 
 impl<'a> NewTopic<'a> {

@@ -8,7 +8,7 @@ mod delete;
 pub mod name;
 pub mod placement;
 
-pub use create::{NewTopic, TopicPlan, TopicPlanner, record};
+pub use create::{NewTopic, TopicPlan, TopicPlanner, check_configs, record};
 pub use delete::{check_deletion_enabled, delete};
 
 /// The maximum number of partitions that one request may create, over all its topics. Kafka has the

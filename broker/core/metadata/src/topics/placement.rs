@@ -73,7 +73,7 @@ pub fn validate_assignment(image: &Image, nodes: &[i32]) -> Result<Placement, Ap
             return Err(invalid(format!("The manual partition assignment includes the broker {node} more than once.")));
         }
     }
-    Ok(Placement::manual(image, nodes.to_vec()))
+    Ok(Placement::manual(nodes.to_vec()))
 }
 
 /// Checks that every partition has `factor` replicas.

@@ -83,7 +83,6 @@ fn below_level_5_records_ignore_racks_and_the_leader_corrects_the_voters() {
     assert_eq!(fixture.voters(), [1, 2, 3, 4, 5]);
     assert_eq!(fixture.settle(&[2], &[]), [1, 2, 3, 4, 5], "not while that would leave no spare voter");
     assert_eq!(fixture.settle(&[], &[]), [1, 2, 3]);
-    assert_eq!(Fixture::new(4, 9, "aaabbbccc").settle(&[], &[]).len(), 9);
 }
 
 #[test]

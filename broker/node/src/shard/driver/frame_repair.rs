@@ -110,7 +110,7 @@ fn run(context: &ShardContext, partition: &Partition, reader: &LogReader) -> std
     for &node in context.peers.alive().keys().filter(|node| **node != context.peers.local.node_id) {
         // A broker whose metadata log is corrupt may not know that log's members.
         if partition.group == GroupId::METADATA || partition.placement().members().any(|it| it.node_id == node) {
-            // An older release does not respond, and a snapshot must not wait for many timeouts.
+            // A peer may hang, and a snapshot must not wait for many timeouts.
             let is_responsive = Cell::new(true);
             sources.push(Box::new(move |first| {
                 let frames =

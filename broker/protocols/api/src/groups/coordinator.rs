@@ -93,7 +93,5 @@ pub(super) async fn load(call: &Call, name: &str) -> Result<(i32, GroupSnapshot)
         }
         tokio::time::sleep(RETRY_BACKOFF).await;
     }
-    Err(Error::unavailable(format!(
-        "the coordinator of group {name} is down, is loading or runs an older release: check the brokers and retry"
-    )))
+    Err(Error::unavailable(format!("the coordinator of group {name} is down or loading: check the brokers and retry")))
 }

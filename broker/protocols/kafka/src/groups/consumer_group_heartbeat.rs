@@ -2,7 +2,6 @@
 //! assignment, or leaves (KIP-848).
 
 use leat_coordinator::groups::{Heartbeat, HeartbeatError, Partitions, Request};
-use leat_metadata::GROUP_PROTOCOLS_LEVEL;
 use leat_protocol::messages::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatAssignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     ConsumerGroupHeartbeatTopicPartitions,
@@ -22,12 +21,6 @@ pub(crate) async fn handle(
         error_message: Some(message).filter(|message| !message.is_empty()).map(Into::into),
         ..ConsumerGroupHeartbeatResponse::default()
     };
-    if context.server.image().level() < GROUP_PROTOCOLS_LEVEL {
-        return error_response(
-            ErrorCode::UNSUPPORTED_VERSION,
-            "Consumer groups need a higher leat.version; see `leat cluster upgrade`.",
-        );
-    }
     let group = request.group_id.clone();
     let heartbeat = match to_heartbeat(context, request, client_id) {
         Ok(heartbeat) if !group.is_empty() && group.len() <= NAME_BYTES_MAX => Box::new(heartbeat),

@@ -4,7 +4,6 @@
 use futures_util::future::join_all;
 use leat_config::group::ShareConfig;
 use leat_coordinator::share_partition::{AcknowledgementBatch, SessionUpdate};
-use leat_metadata::GROUP_PROTOCOLS_LEVEL;
 use leat_metadata::acl::Operation;
 use leat_protocol::messages::share_acknowledge::{ShareAcknowledgeLeader, ShareAcknowledgeNodeEndpoint};
 use leat_protocol::messages::{
@@ -35,9 +34,6 @@ impl SessionMember {
         added: impl Iterator<Item = (Uuid, i32)>,
         forgotten: impl Iterator<Item = (Uuid, i32)>,
     ) -> Result<SessionMember, ErrorCode> {
-        if context.server.image().level() < GROUP_PROTOCOLS_LEVEL {
-            return Err(ErrorCode::UNSUPPORTED_VERSION);
-        }
         let (group, member) = (group.ok_or(ErrorCode::INVALID_REQUEST)?, member.ok_or(ErrorCode::INVALID_REQUEST)?);
         if member.is_empty() || member.len() > MEMBER_ID_BYTES_MAX {
             return Err(ErrorCode::INVALID_REQUEST);

@@ -4,7 +4,6 @@
 use leat_coordinator::groups::{
     HeartbeatError, Request, describe_share_group, parse_share_heartbeat, share_heartbeat_response,
 };
-use leat_metadata::GROUP_PROTOCOLS_LEVEL;
 use leat_protocol::messages::{
     DescribedShareGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse, ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse,
@@ -21,10 +20,6 @@ pub(crate) async fn heartbeat(
     client_id: Option<Str>,
 ) -> ShareGroupHeartbeatResponse {
     let image = context.server.image();
-    if image.level() < GROUP_PROTOCOLS_LEVEL {
-        let message = "Share groups need a higher leat.version; see `leat cluster upgrade`.";
-        return share_heartbeat_response(Err(HeartbeatError::new(ErrorCode::UNSUPPORTED_VERSION, message)));
-    }
     let host = context.host.clone();
     let config = context.coordinators.share_config(&request.group_id);
     let heartbeat = match parse_share_heartbeat(&request, client_id.as_ref(), host, image, config) {

@@ -7,7 +7,6 @@ use leat_cluster_api::offsets::lag;
 use leat_coordinator::groups::{
     Request, ShareOffsetsChange, describe_share_offsets, plan_alter_offsets, plan_delete_offsets,
 };
-use leat_metadata::GROUP_PROTOCOLS_LEVEL;
 use leat_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
@@ -58,9 +57,6 @@ pub(crate) async fn describe(
 
 /// Sends a change of a share group's start offsets to its coordinator.
 async fn change_offsets(context: &Context, group_id: &Str, change: ShareOffsetsChange) -> ErrorCode {
-    if context.server.image().level() < GROUP_PROTOCOLS_LEVEL {
-        return ErrorCode::UNSUPPORTED_VERSION;
-    }
     if let Err(code) = super::check_group_id(group_id) {
         return code;
     }

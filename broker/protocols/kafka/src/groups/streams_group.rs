@@ -8,7 +8,6 @@ use leat_coordinator::groups::{
     HeartbeatError, Request, StreamsHeartbeat, StreamsHeartbeatResult, describe_streams_group,
     describe_streams_group_error,
 };
-use leat_metadata::GROUP_PROTOCOLS_LEVEL;
 use leat_metadata::acl::{CLUSTER, Operation, Resource};
 use leat_protocol::messages::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest,
@@ -36,10 +35,6 @@ pub(crate) async fn heartbeat(
         ..StreamsGroupHeartbeatResponse::default()
     };
     let image = context.server.image();
-    if image.level() < GROUP_PROTOCOLS_LEVEL {
-        let message = "Streams groups need a higher leat.version; see `leat cluster upgrade`.";
-        return error_response(ErrorCode::UNSUPPORTED_VERSION, message);
-    }
     let client_id = client_id.unwrap_or_default();
     let strings = [Some(&request.group_id), Some(&request.member_id), Some(&client_id), request.process_id.as_ref()];
     let strings = strings.into_iter().chain([request.instance_id.as_ref(), request.rack_id.as_ref()]).flatten();

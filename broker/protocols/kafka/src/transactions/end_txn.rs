@@ -2,7 +2,6 @@
 //! markers are written to the partitions right afterwards.
 
 use leat_coordinator::transactions::{Operation, Producer};
-use leat_metadata::GROUP_PROTOCOLS_LEVEL;
 use leat_protocol::ErrorCode;
 use leat_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 
@@ -14,7 +13,7 @@ const EPOCH_BUMP_VERSION: i16 = 5;
 
 pub(crate) async fn handle(context: &Context, request: EndTxnRequest, version: i16) -> EndTxnResponse {
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
-    let result = if version >= EPOCH_BUMP_VERSION && context.server.image().level() >= GROUP_PROTOCOLS_LEVEL {
+    let result = if version >= EPOCH_BUMP_VERSION {
         end_and_bump_epoch(context, &request, producer).await
     } else {
         let committed = request.committed;

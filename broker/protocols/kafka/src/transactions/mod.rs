@@ -49,8 +49,7 @@ async fn add_partitions(
     producer: Producer,
     partitions: BTreeSet<(Str, i32)>,
 ) -> Result<(), ErrorCode> {
-    let is_version_2_enabled = context.server.image().level() >= leat_metadata::GROUP_PROTOCOLS_LEVEL;
-    let operation = |reply| Operation::AddPartitions { producer, partitions, is_version_2_enabled, reply };
+    let operation = |reply| Operation::AddPartitions { producer, partitions, reply };
     match call_coordinator(context, transactional_id, operation).await? {
         ErrorCode::NONE => Ok(()),
         code => Err(code),

@@ -13,7 +13,7 @@ cannot be lowered, and releases that do not support it can no longer join.
 
 Examples:
   leat cluster upgrade --bootstrap-server host-a:9092
-  leat cluster upgrade --level 4 --execute")]
+  leat cluster upgrade --level 6 --execute")]
 pub(crate) struct Args {
     /// The new level [default: the highest that all brokers support]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]

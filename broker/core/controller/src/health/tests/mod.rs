@@ -10,7 +10,7 @@ use leat_metadata::record::{
     BrokerMode, BrokerModeChanged, BrokerRegistered, FeatureSet, Kind, MetadataReplica, PartitionReassigned, Placement,
     TopicCreated,
 };
-use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image, LEAT_FEATURE_NAME};
+use leat_metadata::{Image, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
 use leat_protocol::Uuid;
 
 use super::{BrokerCondition, Evidence, Tracker};
@@ -27,7 +27,7 @@ struct Fixture {
 impl Fixture {
     /// Brokers from 1, of which the first three are voters.
     fn new(broker_count: i32) -> Fixture {
-        Fixture::at_level(broker_count, CLUSTER_OPERATIONS_LEVEL)
+        Fixture::at_level(broker_count, SUPPORTED_LEVELS.max_level)
     }
 
     fn at_level(broker_count: i32, level: u32) -> Fixture {
@@ -67,7 +67,7 @@ impl Fixture {
             node_id,
             rack: rack.map(str::to_owned),
             min_supported_level: 1,
-            max_supported_level: CLUSTER_OPERATIONS_LEVEL,
+            max_supported_level: SUPPORTED_LEVELS.max_level,
             ..BrokerRegistered::default()
         }));
         self.start(node_id);

@@ -92,7 +92,7 @@ fn maintenance_is_a_notice_unless_clients_are_affected() {
 
 #[test]
 fn what_brokers_report_is_ordered_by_severity() {
-    let mut fixture = Fixture::at_level(4, 3);
+    let mut fixture = Fixture::at_level(4, 5);
     for (node, free_gib) in [(1, 9), (2, 11), (4, 0)] {
         let disk = Disk { total_bytes: 100 << 30, free_bytes: free_gib << 30 };
         fixture.observed.brokers.get_mut(&node).unwrap().disk = Some(disk);
@@ -106,7 +106,7 @@ fn what_brokers_report_is_ordered_by_severity() {
         "Broker 1 is low on disk space",
         "1 pipeline is stopped",
         "Broker 3 does not report",
-        "The feature level is 3, but all brokers support 4",
+        "The feature level is 5, but all brokers support 6",
     ];
     assert_eq!(fixture.problems().iter().map(|problem| &problem.summary).collect::<Vec<_>>(), expected);
 }

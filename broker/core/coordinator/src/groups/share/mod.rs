@@ -91,8 +91,6 @@ pub struct ShareGroup {
     /// The partition count of each topic when the group first subscribed to it. Partitions that
     /// were added later start at offset 0, regardless of `share.auto.offset.reset` (KAFKA-20742).
     initial_partition_counts: BTreeMap<Uuid, i32>,
-    /// Whether the cluster's feature level allows `initial_partition_counts` in the group's record.
-    persists_initial_partition_counts: bool,
     /// Members receive no partitions before this time.
     first_assignment_ms: u64,
     next_tick_ms: u64,
@@ -220,11 +218,7 @@ impl ShareGroup {
         }
         let topics = self.members.values().map(|member| (&member.metadata.topics, None));
         let topics_changed = self.subscriptions.refresh(&heartbeat.image, topics);
-        let feature_level_raised = !self.persists_initial_partition_counts
-            && heartbeat.image.level() >= leat_metadata::SHARE_PARTITION_COUNTS_LEVEL;
-        self.persists_initial_partition_counts |= feature_level_raised;
-        let has_unsaved_partition_counts =
-            (self.record_initial_partition_counts() || feature_level_raised) && self.persists_initial_partition_counts;
+        let has_unsaved_partition_counts = self.record_initial_partition_counts();
         if has_unsaved_partition_counts && !topics_changed && !subscription_changed {
             changes.push(self.group_record(group));
         }
@@ -289,11 +283,7 @@ impl ShareGroup {
     }
 
     fn group_record(&self, group: &Str) -> Change {
-        let initial_partition_counts = if self.persists_initial_partition_counts {
-            self.initial_partition_counts.clone()
-        } else {
-            BTreeMap::new()
-        };
+        let initial_partition_counts = self.initial_partition_counts.clone();
         let value =
             ShareGroupValue { epoch: self.epoch, metadata_hash: self.subscriptions.hash(), initial_partition_counts };
         Change::ShareGroup { group: group.clone(), value: Some(value) }
@@ -358,7 +348,6 @@ impl ShareGroup {
                 value: Some(ShareGroupValue { epoch, metadata_hash, initial_partition_counts }),
                 ..
             } => {
-                self.persists_initial_partition_counts = !initial_partition_counts.is_empty();
                 (self.epoch, self.subscriptions, self.initial_partition_counts) =
                     (epoch, SubscriptionMetadata::from_hash(metadata_hash), initial_partition_counts);
                 // Member epochs are not persisted, so any epoch up to the group's is accepted.

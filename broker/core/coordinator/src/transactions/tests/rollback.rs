@@ -1,13 +1,12 @@
-//! What the coordinator persists from feature level 5, and concludes after a rollback.
+//! What the coordinator persists, and concludes after a rollback.
 
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_protocol::Uuid;
 
 use super::super::history::{LogPosition, MARKERS_MAX, Participant, Resolution};
 use super::*;
 
 fn start() -> (Harness, Producer) {
-    let mut harness = Harness { feature_level: INTEGRITY_LEVEL, ..Harness::new() };
+    let mut harness = Harness::new();
     let producer = harness.init_and_wait("a", None).unwrap();
     (harness, producer)
 }
@@ -71,9 +70,9 @@ fn numbers_continue_above_the_epochs_of_earlier_markers() {
     let mut harness = Harness { epoch: 6, ..Harness::new() };
     harness.reload();
     let producer = harness.init_and_wait("a", None).unwrap();
-    assert_eq!(transact(&mut harness, producer, 0, false, 2), 7);
-    assert_eq!(harness.machine.get("a").unwrap().history, None);
-    harness.feature_level = INTEGRITY_LEVEL;
+    transact(&mut harness, producer, 0, false, 2);
+    // As in a record from before feature level 5.
+    harness.machine.entries.get_mut("a").unwrap().transaction.history = None;
     assert!(transact(&mut harness, producer, 0, true, 4) > 7);
     assert_eq!(resolve(&harness, 0, (1, 0), 7), Resolution::Completed { committed: None });
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leat_client::{Consumer, TopicPartition};
+use leat_metadata::Topic;
 use leat_metadata::acl::{Operation, Resource};
-use leat_metadata::{INTEGRITY_LEVEL, Topic};
 
 use crate::call::Call;
 use crate::import::{ImportFormat, ImportParameters, ReleasedForms, has_untyped_records};
@@ -15,9 +15,6 @@ const FETCH_BYTES: i32 = 1 << 20;
 pub(super) async fn decide(call: &Call, topic: &Topic, parameters: &ImportParameters) -> ReleasedForms {
     if parameters.subject.is_some() || parameters.format.is_some_and(|format| format != ImportFormat::Parquet) {
         return Ok(false);
-    }
-    if call.server().image().level() < INTEGRITY_LEVEL {
-        return Ok(true);
     }
     let config = call
         .configure(Consumer::builder())

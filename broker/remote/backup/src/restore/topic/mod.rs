@@ -30,7 +30,6 @@ use leat_storage::GroupId;
 use self::partition::Outcome;
 use self::source::Source;
 pub use self::workers::{handle_request, install};
-use crate::error::check_partial_level;
 use crate::jobs::PROBE_TIMEOUT;
 use crate::restore::{Error, Result, point};
 
@@ -155,9 +154,6 @@ pub async fn poll(
 ) -> std::result::Result<Details<RestoreProgress>, ApiError> {
     server.refresh_image().await?;
     let image = server.image();
-    if skips_lost {
-        check_partial_level(image.level())?;
-    }
     let deleted = || ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted during its restore");
     let topic = image.topic_by_id(topic_id).ok_or_else(deleted)?;
     if image.restore_source(topic_id).is_none() {

@@ -6,8 +6,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use leat_metadata::ApiError;
 use leat_metadata::record::RestoreSource;
-use leat_metadata::{ApiError, INTEGRITY_LEVEL};
 use leat_node::partition::Partition;
 use leat_node::peers::PeerResponse;
 use leat_node::server::Server;
@@ -118,7 +118,7 @@ pub fn handle_request(
             return outage.map_or_else(|| response(&[]), |outage| Err(ApiError::new(WAITING, outage)));
         }
         Some(Status::Complete(outcome)) if outcome.end_offset <= high_watermark => {
-            let body = serde_json::to_vec(outcome).ok().filter(|_| image.level() >= INTEGRITY_LEVEL);
+            let body = serde_json::to_vec(outcome).ok();
             return response(body.as_deref().unwrap_or(&[1]));
         }
         Some(Status::Failed { error, at, skips_lost: skipped })
