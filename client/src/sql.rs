@@ -18,6 +18,7 @@
 //! ```
 
 mod discovery;
+mod notice;
 mod startup;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -34,6 +35,8 @@ use serde_json::{Map, Value as Json};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 pub use self::discovery::DiscoveryError;
+use self::notice::NoticeLine;
+pub use self::notice::{Notice, Severity};
 use crate::net::ConnectionSecurity;
 use crate::net::http::Endpoint;
 use crate::{AdminConfig, Error};
@@ -72,7 +75,7 @@ impl Clone for SessionLock {
 /// An event emitted by a statement. Events arrive in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// A notice, such as the position at which reading starts.
+    /// The text of a hint or a warning. [`Events::last_notice`] has its code and severity.
     Notice(String),
     /// A statement's completion message.
     Done(String),
@@ -144,7 +147,7 @@ struct ColumnMetadata {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum SqlResponseLine {
-    Notice(String),
+    Notice(NoticeLine),
     Done(String),
     Columns(Vec<ColumnMetadata>),
     Row(Vec<Json>),
@@ -196,6 +199,7 @@ pub struct Events<'a> {
     chunks: mpsc::Receiver<Lines>,
     failure_kind: Option<FailureKind>,
     logical_types: Vec<String>,
+    last_notice: Option<Notice>,
 }
 
 impl Sql {
@@ -274,7 +278,7 @@ impl Sql {
         let body = serde_json::to_vec(&payload).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = Request::post("/v1/sql")
             .header(HOST, &self.endpoint.address)
-            .header(ACCEPT, "application/x-ndjson")
+            .header(ACCEPT, "application/x-ndjson; notices=coded")
             .header(CONTENT_TYPE, "application/json")
             .body(Full::new(Bytes::from(body)))
             .map_err(|error| Error::Invalid(error.to_string()))?;
@@ -287,7 +291,14 @@ impl Sql {
             drop(lock);
         });
         status_receiver.await.unwrap_or(Err(Error::Closed))?;
-        Ok(Events { session: self, lines: Lines::new(), chunks, failure_kind: None, logical_types: Vec::new() })
+        Ok(Events {
+            session: self,
+            lines: Lines::new(),
+            chunks,
+            failure_kind: None,
+            logical_types: Vec::new(),
+            last_notice: None,
+        })
     }
 
     /// Runs statements and waits until they are done. Returns their messages; rows are ignored.
@@ -350,6 +361,11 @@ impl Events<'_> {
         &self.logical_types
     }
 
+    /// The latest [`Event::Notice`], with its code and severity.
+    pub fn last_notice(&self) -> Option<&Notice> {
+        self.last_notice.as_ref()
+    }
+
     /// Returns the next event, or `None` at the end of the response.
     ///
     /// # Errors
@@ -385,7 +401,7 @@ impl Events<'_> {
                 continue;
             };
             let event = match line? {
-                SqlResponseLine::Notice(text) => Event::Notice(text),
+                SqlResponseLine::Notice(line) => Event::Notice(self.last_notice.insert(line.into()).text.clone()),
                 SqlResponseLine::Done(text) => Event::Done(text),
                 SqlResponseLine::Columns(columns) => {
                     let logical_type = |it: &ColumnMetadata| it.logical_type.as_ref().unwrap_or(&it.column.of).clone();

@@ -21,7 +21,7 @@ impl Harness {
         }
         let query = &mut query.clone();
         query.keep_final_rows();
-        self.notices.extend(query.windows_notice().map(str::to_owned));
+        self.notices.extend(query.windows_notice().map(|notice| notice.to_string()));
         query.graph.sources().try_for_each(|source| self.request_topic(&source.topic))?;
         let emissions = self.query_emissions(query).map_err(|error| error.to_string())?;
         let mut remaining = query.limit.unwrap_or(u64::MAX);

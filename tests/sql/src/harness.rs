@@ -175,7 +175,7 @@ impl Harness {
     fn execute_statement(&mut self, statement: &sql::Statement) -> Result<StatementResult, String> {
         let session = self.session.with_functions(statement, &self.catalog);
         let Compiled { action, notices } = self.compile_and_register(statement, &session)?;
-        self.notices.extend(notices);
+        self.notices.extend(notices.iter().map(ToString::to_string));
         match action {
             Action::Set { name, value } => self.session.set(&name, value.as_deref()),
             Action::Function(action) => self.catalog.functions.apply(&action),

@@ -143,7 +143,8 @@ impl Harness {
     /// Compiles a statement as a broker does: with inferred columns, and with the ids of the schemas
     /// that it registers.
     pub(crate) fn compile_and_register(&self, statement: &Statement, session: &Session) -> Result<Compiled, String> {
-        let (mut session, mut notices, subjects) = (session.clone(), Vec::<String>::new(), &*self.registry);
+        let (mut session, mut notices, subjects) =
+            (session.clone(), Vec::<leat_planner::notice::Notice>::new(), &*self.registry);
         let types =
             RecordTypes::source_of(statement, &session).map(|source| self.record_types(&source)).unwrap_or_default();
         let inference = ColumnInference::of(statement, &session).map(|inference| inference.run(subjects, &types));

@@ -46,6 +46,7 @@ pub(super) fn handle(
         .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
     // leat-client up to 0.3.0 can be recognized only by the headers that it lacks.
     script.defers_updates = [ACCEPT, ACCEPT_ENCODING, USER_AGENT].iter().all(|name| !parts.headers.contains_key(name));
+    script.has_notice_codes = header(ACCEPT).split([';', ',']).any(|it| it.trim() == "notices=coded");
     let pool = services.pipelines.memory.clone();
     let runner = ScriptRunner { pipelines: services.pipelines, session, permits };
     let (permit, is_sse) = (runner.admit(body.len()), header(ACCEPT).contains("text/event-stream"));

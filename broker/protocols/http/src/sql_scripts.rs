@@ -33,13 +33,14 @@ impl ScriptRunner {
 
     /// Returns the script's encoded events. Dropping them stops it.
     pub(crate) fn start(&self, script: Script, permit: Option<Permit>, is_sse: bool) -> BoxStream<'static, String> {
+        let has_notice_codes = script.has_notice_codes;
         let (sender, events) = mpsc::channel(BUFFERED_EVENTS_MAX);
         let (pipelines, session) = (self.pipelines.clone(), self.session.clone());
         spawn_local(async move {
             sql::run(pipelines, session, script, sender).await;
             drop(permit);
         });
-        sql::encode(events, is_sse)
+        sql::encode(events, is_sse, has_notice_codes)
     }
 
     /// Runs each text with the options of `template`, and with a permit of its own.

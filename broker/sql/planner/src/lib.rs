@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 pub mod compile;
+pub mod notice;
 pub mod optimize;
 pub mod sql;
 

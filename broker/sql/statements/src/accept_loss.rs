@@ -6,6 +6,7 @@ use leat_metadata::record::PipelinePaused;
 use leat_node::server::Server;
 use leat_pipeline::operator::Control;
 use leat_plan::JOINED_SUFFIX;
+use leat_planner::notice::{Code, Notice};
 use leat_sql_runtime::{Catalog, CatalogEntry, punctuate};
 use leat_storage::GroupId;
 
@@ -20,10 +21,13 @@ pub(super) async fn run(server: &Server, catalog: &Catalog, name: &str, out: &Ev
     for entry in entries {
         accept_and_restart(server, entry).await?;
     }
-    let notice = "Lost results are not written again, and lost records stay counted. If those are produced again, they \
+    let notice = Notice::new(
+        Code::IncompleteResult,
+        "Lost results are not written again, and lost records stay counted. If those are produced again, they \
                   count twice, or not at all in a window that has closed. \
-                  SHOW PIPELINES shows whether anything else stops the pipeline.";
-    out.send(Event::Notice(notice.to_owned())).await?;
+                  SHOW PIPELINES shows whether anything else stops the pipeline.",
+    );
+    out.send(Event::Notice(notice)).await?;
     out.send(Event::Done(format!("Pipeline {name} accepts its losses so far."))).await
 }
 

@@ -8,6 +8,7 @@ use leat_authorizer::{can_use_sql, is_authorization_enabled};
 use leat_metadata::acl::{Caller, Operation, Resource};
 use leat_metadata::{ErrorKind, Statement};
 use leat_planner::compile::Action;
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, ConnectorStatement, FunctionStatement, Show, StatementKind};
 use leat_sql_catalog::{
     AuthContext, Denial, MissingPermission, audit_entry, authorize_change, authorize_statement, protect_internal_topics,
@@ -171,7 +172,7 @@ impl SqlAuthorizer<'_> {
 }
 
 /// The notice for a statement that replaces one of another owner.
-pub(super) fn owner_notice(catalog: &Catalog, action: &Action, owner: Option<&Caller>) -> Option<String> {
+pub(super) fn owner_notice(catalog: &Catalog, action: &Action, owner: Option<&Caller>) -> Option<Notice> {
     let name = match action {
         Action::Define { definition, already_exists: false, .. }
         | Action::DefineView { definition, already_exists: false, .. }
@@ -185,7 +186,7 @@ pub(super) fn owner_notice(catalog: &Catalog, action: &Action, owner: Option<&Ca
     let replaced = catalog.visible().find(|entry| entry.statement.name == *name)?;
     let [old, new] =
         [replaced.statement.creator.as_ref(), owner].map(|owner| owner.map_or("nobody", |it| it.principal.as_str()));
-    (old != new).then(|| format!("The owner of {name} has changed from {old} to {new}."))
+    (old != new).then(|| Notice::new(Code::Access, format!("The owner of {name} has changed from {old} to {new}.")))
 }
 
 /// Whether a statement starts no work.

@@ -7,6 +7,7 @@ use leat_metadata::{ErrorKind, Kind, OWNERSHIP_LEVEL, Topic};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
 use leat_pipeline::operator::{Advance, Control};
+use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::view_topics;
 use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports, punctuate};
 use leat_storage::GroupId;
@@ -53,7 +54,7 @@ pub(super) async fn resume(
             Ok(()) => {}
             Err(failure) if is_named => return Err(failure.into()),
             Err(failure) => {
-                out.send(Event::Notice(format!("Not resumed: {failure}."))).await?;
+                out.send(Event::Notice(Notice::new(Code::PipelineState, format!("Not resumed: {failure}.")))).await?;
                 continue;
             }
         }
@@ -65,7 +66,10 @@ pub(super) async fn resume(
             PipelineState::Stalled(_) => Some(state.predicate()),
             _ => Some(format!("was {state}. It stops again if the cause remains")),
         };
-        out.send_notices(Vec::from_iter(notice.map(|notice| format!("Pipeline {name} {notice}.")))).await?;
+        out.send_notices(Vec::from_iter(
+            notice.map(|notice| Notice::new(Code::PipelineState, format!("Pipeline {name} {notice}."))),
+        ))
+        .await?;
         out.send(Event::Done(format!("Pipeline {name} is resumed."))).await?;
     }
     Ok(())
@@ -101,7 +105,10 @@ pub(super) async fn report_state(pipelines: &Pipelines, name: &str, out: &EventS
     let Ok(entry) = catalog.pipeline(name) else { return Ok(()) };
     match PipelineState::collect(pipelines, entry).await {
         PipelineState::Running => Ok(()),
-        state => out.send(Event::Notice(format!("Pipeline {name} {}.", state.predicate()))).await,
+        state => {
+            out.send(Event::Notice(Notice::new(Code::PipelineState, format!("Pipeline {name} {}.", state.predicate()))))
+                .await
+        }
     }
 }
 

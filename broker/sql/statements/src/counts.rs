@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use leat_plan::Stage;
 use leat_planner::compile::{COUNTS_SUFFIX, Definition, OPERATORS_SUFFIX, Pull, operator_rows};
+use leat_planner::notice::{Code, Notice};
 use leat_sql_runtime::scheduler::Priority;
 use leat_values::guard;
 use leat_values::value::Value;
@@ -29,8 +30,10 @@ pub(super) async fn run(
     let by_operator = query.table.name.ends_with(OPERATORS_SUFFIX);
     let graph = entry.plan.as_ref().and_then(|plan| plan.graph()).filter(|_| by_operator);
     if by_operator && graph.is_none() {
-        let message =
-            format!("{pipeline} does not run as an operator graph; its counts are in {pipeline}{COUNTS_SUFFIX}.");
+        let message = Notice::new(
+            Code::Compatibility,
+            format!("{pipeline} does not run as an operator graph; its counts are in {pipeline}{COUNTS_SUFFIX}."),
+        );
         out.send(Event::Notice(message)).await?;
     }
     out.send(Event::Columns(query.encoder().columns)).await?;

@@ -7,6 +7,7 @@ use leat_metadata::{ErrorKind, Kind};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::{Action, Definition, RULES_SETTING};
+use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
@@ -54,7 +55,7 @@ pub(super) struct NewPipeline {
     pub(super) create_as: CreateAs,
     pub(super) record: StatementStored,
     join_record: Option<StatementStored>,
-    notices: Vec<String>,
+    notices: Vec<Notice>,
 }
 
 impl NewPipeline {
@@ -83,7 +84,7 @@ impl NewPipeline {
     }
 
     /// Creates the topics and stores the statement. Returns a notice if a table's topic has rows.
-    pub(super) async fn start(&self, pipelines: &Pipelines, caller: &Caller) -> Result<Option<String>, Failure> {
+    pub(super) async fn start(&self, pipelines: &Pipelines, caller: &Caller) -> Result<Option<Notice>, Failure> {
         let server = &pipelines.server;
         let notice = placement::prepare_topic(pipelines, &self.create_as).await?;
         let CreateAs { plan, definition, upstream_join, .. } = &self.create_as;
@@ -106,7 +107,7 @@ impl NewPipeline {
         pipelines: &Pipelines,
         stored: &StoredStatement<'_>,
         owns_output: bool,
-        notices: &mut Vec<String>,
+        notices: &mut Vec<Notice>,
         out: &EventSender,
     ) {
         let (image, new, output) = (pipelines.server.image(), &self.create_as, self.create_as.plan.output());
@@ -115,11 +116,12 @@ impl NewPipeline {
         let (catalog, kept) =
             (pipelines.catalog(&image), format!("Topic {} keeps its {count} partitions", output.topic));
         let Some(entry) = catalog.pipeline(&self.record.name).ok().filter(|_| owns_output) else {
-            return notices.push(format!("{kept}, because it existed before."));
+            return notices.push(Notice::new(Code::NoEffect, format!("{kept}, because it existed before.")));
         };
         if let added @ Some(_) = migration::added_partitions(pipelines, stored, Some(entry), new, notices) {
             let migrated = boxed(migration::run(pipelines, out.caller(), stored, (entry, &new.plan), added)).await;
-            notices.extend(migrated.unwrap_or_else(|reason| Some(format!("{kept}: {reason}."))));
+            notices
+                .extend(migrated.unwrap_or_else(|reason| Some(Notice::new(Code::Topic, format!("{kept}: {reason}.")))));
         }
     }
 
@@ -146,9 +148,15 @@ impl NewPipeline {
                     progress::wait_until_ended(pipelines, old.statement.number).await;
                     if old.definition().is_some_and(|old| definition.recreates_topic_of(old)) {
                         super::topics::delete(server, out.caller(), &[topic.clone().into()]).await?;
-                        notices.push(format!("Topic {topic} is created anew, because its columns or formats change."));
+                        notices.push(Notice::new(
+                            Code::ExistingData,
+                            format!("Topic {topic} is created anew, because its columns or formats change."),
+                        ));
                     } else if restart::clear_table(pipelines, old, topic).await? {
-                        notices.push(format!("Any rows that others wrote to topic {topic} stay in the table."));
+                        notices.push(Notice::new(
+                            Code::ExistingData,
+                            format!("Any rows that others wrote to topic {topic} stay in the table."),
+                        ));
                     }
                 }
             }
@@ -161,12 +169,17 @@ impl NewPipeline {
             commit(server, Kind::PartitionsAdded(added).into()).await?;
         }
         if starts_empty && !plan.output().is_table {
-            notices.push(format!(
+            notices.push(Notice::new(Code::ExistingData, format!(
                 "Topic {topic} keeps the results of the replaced pipeline, so a row that is read again is there twice. \
                  To avoid that, use DROP STREAM with DELETE TOPIC instead of OR REPLACE."
-            ));
+            )));
         }
-        let cleared = || format!("Topic {topic} already has rows of the replaced pipeline. They are deleted.");
+        let cleared = || {
+            Notice::new(
+                Code::ExistingData,
+                format!("Topic {topic} already has rows of the replaced pipeline. They are deleted."),
+            )
+        };
         notices
             .extend(self.start(pipelines, out.caller()).await?.map(|kept| if is_cleared { cleared() } else { kept }));
         if !starts_empty {
@@ -263,7 +276,7 @@ async fn check(
     name: &str,
     plan: &mut PhysicalPlan,
     side_output_prefix: &str,
-) -> Result<(StatementStored, Vec<String>), Failure> {
+) -> Result<(StatementStored, Vec<Notice>), Failure> {
     let mut notices = Vec::new();
     let start_savepoint = savepoint::resolve_start(server, catalog, plan, &mut notices)?;
     check_acyclic(catalog, stored, plan)?;
@@ -312,9 +325,12 @@ async fn warn_if_shorter_retention(
     let config = |name| server.image().topic(name).map(|it| TopicConfig::resolve(&it.configs, &server.config()));
     let source_ms = config(source).and_then(|config| config.retention_ms).unwrap_or(u64::MAX);
     let Some(ms) = config(output).and_then(|it| it.age_max_ms()).filter(|ms| *ms < source_ms) else { return Ok(()) };
-    out.send(Event::Notice(format!(
-        "Topic {output} has retention.ms={ms}, so results are deleted sooner than the rows of {source}. \
+    out.send(Event::Notice(Notice::new(
+        Code::Topic,
+        format!(
+            "Topic {output} has retention.ms={ms}, so results are deleted sooner than the rows of {source}. \
          `leat topic alter {output} --config retention.ms=-1` keeps them."
+        ),
     )))
     .await
 }

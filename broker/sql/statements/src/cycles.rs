@@ -6,12 +6,13 @@ use leat_metadata::{Image, Record};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::NodeKind;
+use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::cycles;
 use leat_sql_runtime::pause_record;
 use leat_values::expr::Expr;
 
 /// The warning for a stored pipeline that is part of a cycle.
-pub(super) fn warning(server: &Server, name: &str) -> Option<String> {
+pub(super) fn warning(server: &Server, name: &str) -> Option<Notice> {
     let image = server.image();
     let number = image.statement(name)?.number;
     let path = match cycles(&image).into_iter().find(|cycle| cycle.contains(&number))?.len() {
@@ -20,7 +21,7 @@ pub(super) fn warning(server: &Server, name: &str) -> Option<String> {
     };
     let ratio = server.config().leat_pipeline_feedback_ratio;
     let limit = format!("The cycle is paused if it feeds back more than {ratio} records for each one that enters it");
-    Some(format!("Warning: pipeline {name} closes a cycle of topics: {path}. {limit}."))
+    Some(Notice::warning(Code::Topic, format!("pipeline {name} closes a cycle of topics: {path}. {limit}.")))
 }
 
 /// The record that makes a `CREATE ... AS` start paused, if it would only copy the rows of a topic

@@ -4,6 +4,7 @@ use leat_metadata::record::{StatementDropped, StatementStored};
 use leat_metadata::{ErrorKind, Kind, Record};
 use leat_node::server::Server;
 use leat_planner::compile::{Definition, SourceKind};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql;
 use leat_sql_catalog::{rules_version, type_statement_name};
 use leat_sql_runtime::Pipelines;
@@ -79,22 +80,36 @@ pub(super) async fn create_view(
     let (record, readers) = check_definition(pipelines, stored, name, replaces).await?;
     readers.replace_with(pipelines, vec![record], Vec::new(), out).await?;
     if authorizer.with_auth_context(|auth| leat_sql_catalog::is_view_exposed(auth, definition)) {
-        let notice = format!(
-            "Warning: users who may not read the sources of {name} may read topic {name}, which has the rows of the \
+        let notice = Notice::warning(
+            Code::Access,
+            format!(
+                "users who may not read the sources of {name} may read topic {name}, which has the rows of the \
              view. If they must not, choose another name, or add an ACL that denies it."
+            ),
         );
         out.send(Event::Notice(notice)).await?;
     }
     if server.image().topic(name).is_some() && authorizer.can_describe(name) {
         let notice = match views::adopt_topic(pipelines, name).await {
-            Ok(()) => format!("Topic {name} exists, so a pipeline writes the rows of the view to it."),
-            Err(reason) => format!("Topic {name} exists, but does not get the rows of the view: {reason}."),
+            Ok(()) => Notice::new(
+                Code::Topic,
+                format!("Topic {name} exists, so a pipeline writes the rows of the view to it."),
+            ),
+            Err(reason) => Notice::new(
+                Code::Topic,
+                format!("Topic {name} exists, but does not get the rows of the view: {reason}."),
+            ),
         };
         out.send(Event::Notice(notice)).await?;
     } else if server.image().topic(name).is_none() && views::starts_at_latest(pipelines, name) {
         let notice = match views::materialize(pipelines, name).await {
-            Ok(()) => format!("The view starts at the latest offsets, so a pipeline writes topic {name} from now on."),
-            Err(reason) => format!("Topic {name} does not get the rows of the view yet: {reason}."),
+            Ok(()) => Notice::new(
+                Code::Detail,
+                format!("The view starts at the latest offsets, so a pipeline writes topic {name} from now on."),
+            ),
+            Err(reason) => {
+                Notice::new(Code::Topic, format!("Topic {name} does not get the rows of the view yet: {reason}."))
+            }
         };
         out.send(Event::Notice(notice)).await?;
     }

@@ -2,6 +2,7 @@
 
 use leat_config::Overrides;
 use leat_planner::compile::{Action, Definition, Dialect, Session};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::Statement;
 use leat_sql_catalog::INFERRED_SETTING;
 use leat_sql_runtime::Catalog;
@@ -13,7 +14,7 @@ pub(super) fn disagreement(
     action: &Action,
     settings: &Overrides,
     port_dialect: Option<Dialect>,
-) -> Option<String> {
+) -> Option<Notice> {
     let (result, target_count) = match action {
         Action::Create { definition, already_exists: false, .. }
         | Action::DefineView { definition, already_exists: false, .. } => (Some(definition), 0),
@@ -36,8 +37,11 @@ pub(super) fn disagreement(
     };
     let other = sources.iter().find(|source| source.dialect != dialect)?;
     let (own, source, other) = (dialect.name(), other.declared_name(), other.dialect.name());
-    Some(format!(
-        "Warning: the statement has the {own} dialect of {origin}, but {source} has the {other} dialect, which can give \
+    Some(Notice::warning(
+        Code::DialectConflict,
+        format!(
+            "the statement has the {own} dialect of {origin}, but {source} has the {other} dialect, which can give \
          other results and keys. Choose one with SET 'dialect' = '{own}' or '{other}'."
+        ),
     ))
 }

@@ -9,6 +9,7 @@ use leat_planner::compile::{
     Definition, ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, MATERIALIZED_SETTING, RULES_SETTING, Session,
     TYPE_ORIGIN_SETTING,
 };
+use leat_planner::notice::{Code, Notice};
 use leat_protocol::{Str, Uuid};
 use leat_sql_catalog::rules_version;
 use leat_sql_catalog::topics::topics_to_delete;
@@ -137,7 +138,7 @@ async fn own_topics(
     server: &Server,
     catalog: &Catalog,
     dropped: &CatalogEntry,
-    notices: &mut Vec<String>,
+    notices: &mut Vec<Notice>,
 ) -> Vec<Uuid> {
     let (image, mut own) = (server.image(), Vec::new());
     for topic in topics_to_delete(&image, catalog, dropped).into_iter().filter_map(|id| image.topic_by_id(id)) {
@@ -148,7 +149,10 @@ async fn own_topics(
         if is_output || is_connectors || pipeline_topics::is_side_output(server, &image, topic).await {
             own.push(topic.id);
         } else {
-            notices.push(format!("Topic {} is not deleted, because it may hold other data.", topic.name));
+            notices.push(Notice::new(
+                Code::Topic,
+                format!("Topic {} is not deleted, because it may hold other data.", topic.name),
+            ));
         }
     }
     own

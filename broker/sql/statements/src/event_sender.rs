@@ -8,6 +8,7 @@ use std::time::Duration;
 use leat_admin::{Caller, Meter};
 use leat_metadata::quota::QuotaType;
 use leat_planner::compile::{ClientInfo, Dialect, ParameterChange};
+use leat_planner::notice::{Code, Notice};
 use leat_values::logical::LogicalType;
 use leat_values::value::Value;
 use serde_json::Value as Json;
@@ -64,7 +65,7 @@ pub(super) struct EventSender {
     pub(super) accepts_status_notices: bool,
     /// See [`Script::defers_updates`](crate::Script::defers_updates).
     pub(super) defers_updates: bool,
-    deferred: RefCell<Vec<String>>,
+    deferred: RefCell<Vec<Notice>>,
     /// The rows that were sent since the channel was last known to be empty.
     buffered_bytes: Cell<usize>,
 }
@@ -123,7 +124,10 @@ impl EventSender {
     pub(super) async fn send(&self, mut event: Event) -> Result<(), ScriptError> {
         match &mut event {
             Event::Done(text) => text.extend(self.outcomes.take().iter().flat_map(|it| [" ", it.as_str()])),
-            Event::Error(_) | Event::Columns(_) => self.deferred.borrow_mut().extend(self.outcomes.take()),
+            Event::Error(_) | Event::Columns(_) => self
+                .deferred
+                .borrow_mut()
+                .extend(self.outcomes.take().into_iter().map(|it| Notice::new(Code::Detail, it))),
             _ => {}
         }
         if self.is_remote && matches!(event, Event::Row(_) | Event::Retract(_) | Event::Values { .. }) {
@@ -156,7 +160,7 @@ impl EventSender {
     }
 
     /// Sends notices that can arise while a query has no rows.
-    pub(super) async fn send_updates(&self, notices: Vec<String>) -> Result<(), ScriptError> {
+    pub(super) async fn send_updates(&self, notices: Vec<Notice>) -> Result<(), ScriptError> {
         if !self.defers_updates {
             return self.send_notices(notices).await;
         }
@@ -200,7 +204,7 @@ impl EventSender {
 }
 
 impl EventSender {
-    pub(super) async fn send_notices(&self, notices: Vec<String>) -> Result<(), ScriptError> {
+    pub(super) async fn send_notices(&self, notices: Vec<Notice>) -> Result<(), ScriptError> {
         for notice in notices {
             self.send(Event::Notice(notice)).await?;
         }

@@ -5,6 +5,7 @@ use leat_metadata::ErrorKind;
 use leat_plan::graph::Graph;
 use leat_plan::{Body, PhysicalPlan, Plan, Window};
 use leat_planner::compile::{Action, Compiled, LATEST_RULES_VERSION, Pull};
+use leat_planner::notice::Notice;
 use leat_planner::optimize;
 use leat_sql_catalog::{recompile, rules_version};
 use leat_sql_runtime::Catalog;
@@ -70,11 +71,12 @@ fn create_rows(catalog: &Catalog, create_as: &CreateAs, settings: &Overrides) ->
     if let Some(old) = catalog.pipelines().find(|entry| entry.statement.name == create_as.definition.name) {
         let description = match replace::check_replaceable(catalog, old, create_as) {
             _ if create_as.has_start_position => "recreated, starting at the START FROM position".to_owned(),
-            Ok((replace::Continuation::Migration(notices), _)) => {
-                format!("continues with the existing state, after a migration. {}", notices.join(" "))
-                    .trim_end()
-                    .to_owned()
-            }
+            Ok((replace::Continuation::Migration(notices), _)) => format!(
+                "continues with the existing state, after a migration. {}",
+                Vec::from_iter(notices.iter().map(Notice::to_string)).join(" ")
+            )
+            .trim_end()
+            .to_owned(),
             Ok(_) => "continues with the existing state".to_owned(),
             Err(reason) => format!("needs START FROM: {reason}"),
         };

@@ -3,6 +3,7 @@
 use leat_metadata::record::{StatementDropped, StatementStored};
 use leat_metadata::{Kind, Record};
 use leat_planner::compile::{DIALECT_SETTING, FunctionAction, UserFunction};
+use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::function_statement_name;
 use leat_sql_runtime::{Catalog, Pipelines};
 use serde_json::{Value as Json, json};
@@ -32,9 +33,12 @@ pub(super) async fn execute(
             store(pipelines, StatementStored { replaces, ..stored.record(&function_statement_name(&function)) })
                 .await?;
             if let Some(users) = users(catalog, &function, |is_current| !is_current) {
-                let notice = format!(
-                    "An earlier version of {name} stays in use by {users}. To use this one, repeat each statement with \
+                let notice = Notice::new(
+                    Code::ExistingData,
+                    format!(
+                        "An earlier version of {name} stays in use by {users}. To use this one, repeat each statement with \
                      CREATE OR REPLACE, or drop and repeat an INSERT INTO."
+                    ),
                 );
                 out.send(Event::Notice(notice)).await?;
             }
@@ -47,14 +51,21 @@ pub(super) async fn execute(
                 commit(server, Record::from(Kind::StatementDropped(dropped))).await?;
             }
             if let Some(users) = users(catalog, &function, |_| true) {
-                out.send(Event::Notice(format!("A copy of {name} stays in use by {users}."))).await?;
+                out.send(Event::Notice(Notice::new(
+                    Code::ExistingData,
+                    format!("A copy of {name} stays in use by {users}."),
+                )))
+                .await?;
             }
             format!("Function {name} is dropped.")
         }
         FunctionAction::ShowCreate(function) => {
             if let Some(dialect) = function.settings().get(DIALECT_SETTING) {
-                out.send(Event::Notice(format!("{} was created after SET 'dialect' = '{dialect}'.", function.name())))
-                    .await?;
+                out.send(Event::Notice(Notice::new(
+                    Code::Detail,
+                    format!("{} was created after SET 'dialect' = '{dialect}'.", function.name()),
+                )))
+                .await?;
             }
             return out.send_table(&["statement"], [vec![json!(format!("{};", function.text()))]]).await;
         }

@@ -72,6 +72,8 @@ use leat_admin::authentication::Session;
 use leat_config::Overrides;
 use leat_plan::graph::SortKey;
 use leat_planner::compile::{self, Action, Compiled};
+pub use leat_planner::notice;
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Show};
 use leat_values::value::Value;
 use serde_json::{Value as Json, json};
@@ -113,6 +115,8 @@ pub struct Script {
     /// If set, a query's periodic notices wait for its next event. leat-client up to 0.3.0 does not
     /// cancel a dropped query whose last event is a notice, and its session then hangs.
     pub defers_updates: bool,
+    /// If set, a notice is encoded as an object. leat-client up to 0.4.0 accepts only a string.
+    pub has_notice_codes: bool,
 }
 
 impl Script {
@@ -134,8 +138,7 @@ impl Script {
 /// An event sent to the client, in order. A setting whose value is `None` is removed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// Information for the user, such as where reading starts.
-    Notice(String),
+    Notice(Notice),
     /// Reports that a statement has completed.
     Done(String),
     /// Columns of the rows that follow: names and types.
@@ -185,7 +188,7 @@ impl Event {
 
     pub fn to_json(&self) -> Json {
         match self {
-            Event::Notice(text) => json!({ "notice": text }),
+            Event::Notice(notice) => json!({ "notice": notice.to_string() }),
             Event::Done(text) => json!({ "done": text }),
             Event::Columns(columns) => {
                 let column = |(name, result_type): &(String, compile::ResultType)| {
@@ -220,15 +223,23 @@ impl Event {
 
 /// Encodes events as lines of JSON or as server-sent events. Each item of the stream holds all the
 /// events that were queued at that time.
-pub fn encode(events: mpsc::Receiver<Event>, as_sse: bool) -> BoxStream<'static, String> {
+pub fn encode(events: mpsc::Receiver<Event>, as_sse: bool, has_notice_codes: bool) -> BoxStream<'static, String> {
     Box::pin(stream::unfold(events, move |mut events| async move {
         let mut batch = Vec::new();
         if events.recv_many(&mut batch, BUFFERED_EVENTS_MAX).await == 0 {
             return None;
         }
+        let to_json = |event: &Event| match event {
+            Event::Notice(notice) if has_notice_codes => json!({ "notice": {
+                "code": notice.code.name(),
+                "severity": notice.severity().name(),
+                "text": notice.to_string(),
+            } }),
+            event => event.to_json(),
+        };
         let line = |event: &Event| match as_sse {
-            true => format!("data: {}\n\n", event.to_json()),
-            false => format!("{}\n", event.to_json()),
+            true => format!("data: {}\n\n", to_json(event)),
+            false => format!("{}\n", to_json(event)),
         };
         Some((batch.iter().map(line).collect(), events))
     }))
@@ -282,9 +293,12 @@ fn check_size(text: &str) -> Result<(), Failure> {
 /// Waits for the definitions that other brokers have stored.
 async fn catch_up(pipelines: &Pipelines, out: &EventSender) -> Result<(), ScriptError> {
     if !pipelines.metadata_sync.catch_up(&pipelines.server).await && out.accepts_status_notices {
-        let notice = "This broker has not caught up with a metadata leader, so it may not know the latest definitions. \
-                      See `leat cluster health`.";
-        out.send(Event::Notice(notice.to_owned())).await?;
+        let notice = Notice::new(
+            Code::IncompleteResult,
+            "This broker has not caught up with a metadata leader, so it may not know the latest definitions. \
+                      See `leat cluster health`.",
+        );
+        out.send(Event::Notice(notice)).await?;
     }
     Ok(())
 }

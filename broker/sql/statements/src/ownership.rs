@@ -3,6 +3,7 @@
 
 use leat_metadata::{ErrorKind, Image, Topic};
 use leat_planner::compile::Action;
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{Statement, StatementKind};
 use leat_sql_catalog::feeds;
 use leat_sql_runtime::Pipelines;
@@ -14,7 +15,7 @@ pub(super) async fn check(
     pipelines: &Pipelines,
     statement: &Statement,
     action: &Action,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<Notice>, Failure> {
     let (StatementKind::CreateAs(create), Action::Create { definition, already_exists: false, .. }) =
         (&statement.kind, action)
     else {
@@ -33,9 +34,12 @@ pub(super) async fn check(
     // A materialized view refuses any records.
     let is_shared = !definition.is_materialized_view && has_foreign_records(pipelines, topic).await.unwrap_or(false);
     Ok(is_shared.then(|| {
-        format!(
-            "Warning: others have written topic {name}, and it now also gets the results of {name}. If that is not \
+        Notice::warning(
+            Code::Topic,
+            format!(
+                "others have written topic {name}, and it now also gets the results of {name}. If that is not \
              intended, drop {name} without DELETE TOPIC, and choose another name."
+            ),
         )
     }))
 }

@@ -10,6 +10,7 @@ use leat_metadata::{ErrorKind, Image, PipelineTopicIds, Topic};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::JOINED_SUFFIX;
+use leat_planner::notice::{Code, Notice};
 use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
 use leat_protocol::{Str, Uuid};
 use leat_sql_catalog::topics::{AuxiliaryTopics, is_intermediate};
@@ -108,25 +109,28 @@ fn is_adopted(topic: &Topic) -> bool {
 }
 
 /// The warnings about the topics of a stored pipeline.
-pub(super) fn warnings(server: &Server, name: &str) -> Vec<String> {
+pub(super) fn warnings(server: &Server, name: &str) -> Vec<Notice> {
     let (image, mut warnings) = (server.image(), Vec::from_iter(cycles::warning(server, name)));
     let Some(topics) = image.statement(name).and_then(|it| it.topics.as_ref()) else { return warnings };
     for (id, kind) in [(topics.late, "late"), (topics.rejected, "rejected")] {
         if let Some(topic) = id.and_then(|id| image.topic_by_id(id)).filter(|topic| is_adopted(topic)) {
-            warnings.push(format!(
-                "Topic {} existed before, and now also gets the {kind} rows of {name}. If an application uses it, \
+            warnings.push(Notice::new(
+                Code::Topic,
+                format!(
+                    "Topic {} existed before, and now also gets the {kind} rows of {name}. If an application uses it, \
                  choose another name for the output.",
-                topic.name
+                    topic.name
+                ),
             ));
         }
     }
     let tagged = image.brokers().filter(|broker| image.has_sql_tag(broker.node_id)).count();
     let replicas = topics.partials.and_then(|id| image.topic_by_id(id)?.partition(0)).map_or(0, |it| it.replicas.len());
     if (1..replicas).contains(&tagged) {
-        warnings.push(format!(
+        warnings.push(Notice::new(Code::Topic, format!(
             "Only {tagged} of the {replicas} replicas of the state of {name} are on brokers with the tag sql: tag more \
              brokers, or set replicas={tagged}."
-        ));
+        )));
     }
     warnings
 }

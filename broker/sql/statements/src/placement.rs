@@ -7,6 +7,7 @@ use leat_formats::schema::Schemas;
 use leat_formats::{Decoder, RecordInput, encode, encode_unwrapped};
 use leat_plan::{Column, ColumnOrigin, Format, Placement, RecordSchemas, Source, StartPosition};
 use leat_planner::compile::Definition;
+use leat_planner::notice::{Code, Notice};
 use leat_protocol::partitioner;
 use leat_sql_runtime::Pipelines;
 
@@ -46,7 +47,7 @@ pub(super) fn home_partition(
 }
 
 /// Prepares an existing topic for a table's new pipeline. Returns a notice if it holds rows.
-pub(super) async fn prepare_topic(pipelines: &Pipelines, new: &CreateAs) -> Result<Option<String>, Failure> {
+pub(super) async fn prepare_topic(pipelines: &Pipelines, new: &CreateAs) -> Result<Option<Notice>, Failure> {
     let (server, image, output) = (&pipelines.server, pipelines.server.image(), new.plan.output());
     let first_source = new.upstream_join.as_ref().unwrap_or(&new.plan).source();
     let is_new_table = output.is_table && !matches!(first_source.start, StartPosition::Savepoint(_));
@@ -67,10 +68,13 @@ pub(super) async fn prepare_topic(pipelines: &Pipelines, new: &CreateAs) -> Resu
         (home != partition).then_some(row.timestamp)
     };
     let has_deleted = deletes && topic_rows::delete(pipelines, topic, |_| true, misplaced).await?.has_deleted;
-    Ok(Some(format!(
-        "Topic {} already has rows. Each stays in the table until the pipeline writes its key.{}",
-        output.topic,
-        if has_deleted { " Results that were not in the partition of their key are deleted." } else { "" }
+    Ok(Some(Notice::new(
+        Code::ExistingData,
+        format!(
+            "Topic {} already has rows. Each stays in the table until the pipeline writes its key.{}",
+            output.topic,
+            if has_deleted { " Results that were not in the partition of their key are deleted." } else { "" }
+        ),
     )))
 }
 

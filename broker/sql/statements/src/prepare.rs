@@ -8,6 +8,7 @@ use leat_planner::compile::{
     Action, Compiled, JOIN_ORDER_SETTING, RELEASED_TYPES_SETTING, Session, TYPE_ORIGIN_SETTING, TypeOrigin,
     schema_needs,
 };
+use leat_planner::notice::Notice;
 use leat_planner::optimize::needs_statistics;
 use leat_planner::sql::Statement;
 use leat_sql_runtime::Catalog;
@@ -29,7 +30,7 @@ pub(super) struct PreparedStatement {
     pub(super) undeclared: UndeclaredTopics,
     /// The view that has to become a pipeline before the statement inserts into it.
     pub(super) target_view: Option<leat_metadata::Statement>,
-    pub(super) rules_notice: Option<String>,
+    pub(super) rules_notice: Option<Notice>,
 }
 
 /// `session` has the settings of the session. With `later_refusal`, the script needs version 2 of

@@ -7,6 +7,7 @@ use leat_formats::read_records;
 use leat_operators::ScanInput;
 use leat_plan::StartPosition;
 use leat_plan::graph::ScanRange;
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::Print;
 use leat_protocol::records::Record;
 use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};
@@ -89,7 +90,7 @@ async fn send_records(
                 out.send(Event::Row(renderer.row(partition, &record).await)).await?;
                 if !*has_warned && let Some(name) = renderer.ambiguous_message.take() {
                     *has_warned = true;
-                    out.send_updates(vec![format!("Warning: {}", ambiguity_warning(&name))]).await?;
+                    out.send_updates(vec![Notice::warning(Code::Schema, ambiguity_warning(&name))]).await?;
                 }
                 if print.limit == Some(*records_seen / print.interval) {
                     return Ok(false);

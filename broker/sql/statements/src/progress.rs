@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::try_join_all;
 use leat_node::server::Server;
 use leat_plan::{JOINED_SUFFIX, PhysicalPlan, Placement, StartPosition};
+use leat_planner::notice::{Code, Notice};
 use leat_protocol::Uuid;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, StageStatus, reports, start_offsets};
 use leat_storage::GroupId;
@@ -103,11 +104,14 @@ pub(super) async fn report_unknown_start(
         offsets.is_some_and(|offsets| start_offsets::has_unknown_offset(offsets))
     };
     if is_unknown(name) || is_unknown(&join_name) {
-        let notice = format!(
-            "Pipeline {name} has not started on every partition, because one has no leader. It reads that partition \
+        let notice = Notice::new(
+            Code::IncompleteResult,
+            format!(
+                "Pipeline {name} has not started on every partition, because one has no leader. It reads that partition \
              from the first record of the leader on which it starts, or from the first that is dated after now. If \
              the leader changes twice before that, it can skip new records with older timestamps: to rule that out, \
              create it again once `leat cluster health` passes."
+            ),
         );
         out.send(Event::Notice(notice)).await?;
     }

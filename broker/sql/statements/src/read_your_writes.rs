@@ -8,6 +8,7 @@ use leat_metadata::ErrorKind;
 use leat_plan::graph::StageKind;
 use leat_plan::{Body, Stage, Window};
 use leat_planner::compile::{JOINED_SUFFIX, Pull};
+use leat_planner::notice::{Code, Notice};
 use leat_protocol::Uuid;
 use leat_sql_catalog::StageTasks;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, StageReport, StageStatus, reports};
@@ -71,7 +72,11 @@ pub(super) async fn wait_for_topics(
         .iter()
         .find(|it| topics.contains(&it.topic) && is_terminated(&it.name) && is_unwritten(&it.topic));
     if let Some(stale) = stale {
-        out.send(Event::Notice(format!("{} is no longer updated: its pipeline was terminated.", stale.name))).await?;
+        out.send(Event::Notice(Notice::new(
+            Code::IncompleteResult,
+            format!("{} is no longer updated: its pipeline was terminated.", stale.name),
+        )))
+        .await?;
     }
     let topics = topics.iter().filter_map(|name| image.topic(name));
     for entry in with_upstream(&catalog, topics.flat_map(|topic| writers(&catalog, topic.id)).collect()) {
@@ -83,7 +88,12 @@ pub(super) async fn wait_for_topics(
         if let Err(reason) = result {
             let (pipeline, reason) = (&entry.statement.name, reason.to_string());
             let reason = reason.trim_end_matches('.');
-            return out.send(Event::Notice(format!("{name} is not complete. Pipeline {pipeline}: {reason}."))).await;
+            return out
+                .send(Event::Notice(Notice::new(
+                    Code::IncompleteResult,
+                    format!("{name} is not complete. Pipeline {pipeline}: {reason}."),
+                )))
+                .await;
         }
     }
     Ok(())

@@ -7,6 +7,7 @@ use leat_metadata::record::StatementStored;
 use leat_metadata::{Record, Statement};
 use leat_plan::{ColumnOrigin, Encoding, Format, PhysicalPlan};
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX};
+use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
@@ -18,7 +19,7 @@ use super::{EventSender, Failure, ScriptError, boxed, migration, progress, resol
 /// The pipelines that change with a statement.
 #[derive(Default)]
 pub(super) struct Readers {
-    notices: Vec<String>,
+    notices: Vec<Notice>,
     generations: Vec<StatementStored>,
     /// Committed together with the replacement.
     further_records: Vec<Record>,
@@ -31,7 +32,7 @@ struct ReaderMigration {
     settings: Overrides,
     plan: PhysicalPlan,
     resolution: Vec<u8>,
-    warnings: Vec<String>,
+    warnings: Vec<Notice>,
 }
 
 impl Readers {
@@ -75,7 +76,7 @@ impl Readers {
         mut self,
         pipelines: &Pipelines,
         records: Vec<StatementStored>,
-        mut notices: Vec<String>,
+        mut notices: Vec<Notice>,
         out: &EventSender,
     ) -> Result<(), ScriptError> {
         notices.append(&mut self.notices);
@@ -92,9 +93,15 @@ impl Readers {
                 StoredStatement { settings, resolution, ..StoredStatement::of(&pipelines.server, &reader.statement) };
             let name = &reader.statement.name;
             match boxed(migration::run(pipelines, out.caller(), &stored, (reader, plan), None)).await {
-                Ok(delay) => notices.extend(warnings.iter().map(|warning| format!("{name}: {warning}")).chain(delay)),
-                Err(reason) => notices.push(format!(
-                    "Warning: {name} writes its old columns until its statement is repeated with OR REPLACE: {reason}."
+                Ok(delay) => notices.extend(
+                    warnings
+                        .iter()
+                        .map(|warning| Notice::new(Code::ExistingData, format!("{name}: {warning}")))
+                        .chain(delay),
+                ),
+                Err(reason) => notices.push(Notice::warning(
+                    Code::ExistingData,
+                    format!("{name} writes its old columns until its statement is repeated with OR REPLACE: {reason}."),
                 )),
             }
         }
@@ -124,7 +131,7 @@ async fn followers(
     pipelines: &Pipelines,
     old: &Statement,
     new: &StoredStatement<'_>,
-) -> Result<(Catalog, Vec<CatalogEntry>, Vec<String>), Failure> {
+) -> Result<(Catalog, Vec<CatalogEntry>, Vec<Notice>), Failure> {
     let (server, name) = (&pipelines.server, &old.name);
     let before = pipelines.catalog(&server.image()).before_change(old);
     // Readers keep their own reader schemas, so those of the replacement affect none of them.
@@ -157,7 +164,10 @@ async fn followers(
                 if gains_columns && reader.definition().is_none() && !is_positional(plan.output().value_format) =>
             {
                 let reader = &reader.statement.name;
-                notices.push(format!("{reader} keeps writing its old columns, until its query and its target match."));
+                notices.push(Notice::new(
+                    Code::ExistingData,
+                    format!("{reader} keeps writing its old columns, until its query and its target match."),
+                ));
             }
             (_, Err(error)) => {
                 return Err(conflict(format!(
@@ -188,9 +198,9 @@ fn is_positional(format: Format) -> bool {
     format != Format::Json && !format.is_framed()
 }
 
-pub(super) fn format_warning(definitions: (&Definition, &Definition)) -> Option<String> {
+pub(super) fn format_warning(definitions: (&Definition, &Definition)) -> Option<Notice> {
     format_mismatch(definitions)
-        .map(|reason| format!("Warning: {reason}. A stream with the old columns can read them."))
+        .map(|reason| Notice::warning(Code::Schema, format!("{reason}. A stream with the old columns can read them.")))
 }
 
 /// Why the records that were written for the old columns do not match the new ones.

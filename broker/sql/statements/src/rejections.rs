@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use leat_formats::DecodeError;
+use leat_planner::notice::{Code, Notice};
 
 /// The maximum number of columns that are counted separately.
 const COLUMNS_MAX: usize = 10;
@@ -51,7 +52,7 @@ impl Rejections {
     }
 
     /// The notice about all records so far; `None` if there are none.
-    pub(crate) fn notice(&self) -> Option<String> {
+    pub(crate) fn notice(&self) -> Option<Notice> {
         let mut notice = match (self.count, self.first.as_ref()?) {
             (1, first) => format!("1 record was rejected: {first}."),
             (count, first) => format!("{count} records were rejected; the first: {first}."),
@@ -64,7 +65,8 @@ impl Rejections {
                 count => write!(notice, " Values that do not fit '{name}': {count}; the first: {first}."),
             };
         }
-        Some(if self.columns.is_empty() { notice } else { format!("{notice} {REMEDY}") })
+        let message = if self.columns.is_empty() { notice } else { format!("{notice} {REMEDY}") };
+        Some(Notice::new(Code::RejectedRows, message))
     }
 }
 
@@ -78,7 +80,7 @@ mod tests {
         assert_eq!(rejections.notice(), None);
         rejections.add("the event time is null", Some(("0", "3")));
         assert_eq!(
-            rejections.notice().unwrap(),
+            rejections.notice().unwrap().message,
             "1 record was rejected: the event time is null (partition 0, offset 3)."
         );
         for (column, offset) in [("a", "4"), ("b", "5"), ("a", "6")] {
@@ -90,6 +92,6 @@ mod tests {
              Values that do not fit 'a': 2; the first: expected BIGINT, found an array (partition 0, offset 4). \
              Values that do not fit 'b': 1; the first: expected BIGINT, found an array (partition 0, offset 5). {REMEDY}"
         );
-        assert_eq!(rejections.notice().unwrap(), expected);
+        assert_eq!(rejections.notice().unwrap().message, expected);
     }
 }

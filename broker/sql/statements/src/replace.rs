@@ -6,6 +6,7 @@ use std::sync::Arc;
 use leat_metadata::{ErrorKind, GENERATIONS_MAX};
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::{Graph, NodeKind};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::{compile, optimize};
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
@@ -23,7 +24,7 @@ const INCOMPATIBLE_STATE_REMEDY: &str = "use START FROM EARLIEST, LATEST, OFFSET
 pub(super) enum Continuation {
     SameState,
     /// With notices about what the migrated state lacks.
-    Migration(Vec<String>),
+    Migration(Vec<Notice>),
 }
 
 pub(super) async fn pipeline(
@@ -40,9 +41,12 @@ pub(super) async fn pipeline(
     let (mut notices, mut records) = (Vec::new(), Vec::new());
     let added_partitions = migration::added_partitions(pipelines, stored, Some(old), new, &mut notices);
     if let Some(count) = added_partitions.as_ref().and(plan.output().partitions) {
-        notices.push(format!(
-            "Topic {} now has {count} partitions, so its consumers find keys in other ones.",
-            plan.output().topic
+        notices.push(Notice::new(
+            Code::ExistingData,
+            format!(
+                "Topic {} now has {count} partitions, so its consumers find keys in other ones.",
+                plan.output().topic
+            ),
         ));
     }
     if continuation == Continuation::SameState && added_partitions.is_none() {
@@ -62,17 +66,20 @@ pub(super) async fn pipeline(
 
 /// The notice for a table whose conditions or expressions change. Its rows then differ from the result
 /// of its query.
-fn stale_rows_notice(old: &CatalogEntry, new: &PhysicalPlan) -> Option<String> {
+fn stale_rows_notice(old: &CatalogEntry, new: &PhysicalPlan) -> Option<Notice> {
     let is_changed = match (old.plan.as_ref()?, new) {
         (PhysicalPlan::Graph(old), PhysicalPlan::Graph(new)) => computations(old).ne(computations(new)),
         (PhysicalPlan::Linear(old), PhysicalPlan::Linear(new)) => old.filter != new.filter || old.body != new.body,
         _ => false,
     };
     (is_changed && new.output().is_table).then(|| {
-        format!(
-            "The existing rows of {} are not recomputed: a changed condition or expression applies only to the \
+        Notice::new(
+            Code::ExistingData,
+            format!(
+                "The existing rows of {} are not recomputed: a changed condition or expression applies only to the \
              records that follow. START FROM EARLIEST would read the sources again instead.",
-            new.output().name
+                new.output().name
+            ),
         )
     })
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use leat_metadata::ErrorKind;
 use leat_planner::compile::{Action, Session};
+use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::query_topics;
 use leat_sql_runtime::query::{self as registry, QueryId, QueryReport, Registration};
 use leat_sql_runtime::{Catalog, Pipelines};
@@ -87,8 +88,9 @@ pub(super) async fn rows(
     out: &EventSender,
 ) -> Result<Vec<Vec<Json>>, ScriptError> {
     let (queries, failures) = registry::list(pipelines, authorizer.restricted_principal()).await;
-    let notices =
-        failures.into_iter().map(|(node, error)| format!("The queries of broker {node} are missing: {error}."));
+    let notices = failures.into_iter().map(|(node, error)| {
+        Notice::new(Code::IncompleteResult, format!("The queries of broker {node} are missing: {error}."))
+    });
     out.send_notices(notices.collect()).await?;
     let row = |query: QueryReport| {
         let state = format!("query of {} from {}, for {} s", query.principal, query.host, query.elapsed_ms / 1_000);

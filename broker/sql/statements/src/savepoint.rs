@@ -11,6 +11,7 @@ use leat_operators::stage::Barrier;
 use leat_pipeline::operator::{Control, SavepointBarrier};
 use leat_plan::{PhysicalPlan, Stage, StartPosition};
 use leat_planner::compile::JOINED_SUFFIX;
+use leat_planner::notice::Notice;
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
 use serde_json::{Value as Json, json};
@@ -290,7 +291,7 @@ pub(super) fn resolve_start(
     server: &Server,
     catalog: &Catalog,
     plan: &mut PhysicalPlan,
-    notices: &mut Vec<String>,
+    notices: &mut Vec<Notice>,
 ) -> Result<Option<Arc<Savepoint>>, Failure> {
     let StartPosition::Savepoint(name) = &plan.source().start.clone() else { return Ok(None) };
     let image = server.image();

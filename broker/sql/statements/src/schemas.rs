@@ -10,6 +10,7 @@ use leat_node::server::Server;
 use leat_planner::compile::{
     Candidate, ColumnInference, Definition, RecordTypes, RegisteredSchema, SchemaNeed, Session, Subjects,
 };
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Statement};
 use leat_schema::framing::SchemaKey;
 use leat_sql_runtime::Catalog;
@@ -54,30 +55,36 @@ impl<'a> CallerSubjects<'a> {
 
     /// Registers the first schema for a need that the subject's compatibility level allows, and
     /// returns its id.
-    async fn register(&self, need: &SchemaNeed, notices: &mut Vec<String>) -> Result<Option<i32>, Failure> {
+    async fn register(&self, need: &SchemaNeed, notices: &mut Vec<Notice>) -> Result<Option<i32>, Failure> {
         let (subject, mut refusal) = (&need.subject, None);
         for candidate in need.candidates(self, notices)? {
-            let (schema, id) = match candidate {
-                Candidate::Text(text) => (NewSchema::new(need.schema_type(), text), None),
-                Candidate::OfType(id) => return Ok(Some(id)),
-                Candidate::Id(id) if self.has_live_version(subject, id) => {
-                    notices.extend(refusal.map(|_| {
-                        format!(
+            let (schema, id) =
+                match candidate {
+                    Candidate::Text(text) => (NewSchema::new(need.schema_type(), text), None),
+                    Candidate::OfType(id) => return Ok(Some(id)),
+                    Candidate::Id(id) if self.has_live_version(subject, id) => {
+                        notices.extend(refusal.map(|_| {
+                        Notice::new(Code::Schema, format!(
                             "Subject {subject} does not accept the schema that is derived from the columns, so its \
                              latest schema is used, which has the same columns."
-                        )
+                        ))
                     }));
-                    return Ok(Some(id));
-                }
-                Candidate::Id(id) => (copy_of(&*self.stored(SchemaKey::Id(id))?, need), Some(id)),
-            };
+                        return Ok(Some(id));
+                    }
+                    Candidate::Id(id) => (copy_of(&*self.stored(SchemaKey::Id(id))?, need), Some(id)),
+                };
             let admin = Admin::new(self.server);
             match admin.register_schema(self.caller, subject, schema, RegisterOptions::default()).await {
                 Ok(version) => {
                     // The subject can normalize a copy, or add metadata. Its readers may see only that.
                     let registered = version.schema.id;
                     notices.extend(id.filter(|id| *id != registered).map(|id| {
-                        format!("Subject {subject} has schema {id} under the id {registered}, which records will name.")
+                        Notice::new(
+                            Code::Schema,
+                            format!(
+                                "Subject {subject} has schema {id} under the id {registered}, which records will name."
+                            ),
+                        )
                     }));
                     return Ok(Some(registered));
                 }
@@ -136,7 +143,7 @@ pub(super) async fn add_columns(
     statement: &Statement,
     settings: &Overrides,
     types: &RecordTypes,
-) -> Result<Option<(Statement, Vec<String>)>, Failure> {
+) -> Result<Option<(Statement, Vec<Notice>)>, Failure> {
     let exists = matches!(&statement.kind, sql::StatementKind::Define(define)
         if !define.or_replace && catalog.definitions.find(&define.name).is_some_and(|it| !catalog.definitions.is_orphaned(&it.name)));
     let inference = ColumnInference::of(statement, &Session::from_settings(settings.clone()));
@@ -154,7 +161,7 @@ pub(super) async fn register(
     caller: &Caller,
     needs: &[SchemaNeed],
     settings: &mut Overrides,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<Notice>, Failure> {
     let (subjects, mut notices) = (CallerSubjects::open(server, caller).await?, Vec::new());
     // Nothing is registered for a statement whose key or value can have no schema.
     for need in needs {
@@ -175,12 +182,13 @@ pub(super) async fn register(
 }
 
 /// Registers the schemas that a completed statement does not depend on. Returns notices.
-pub(super) async fn publish(server: &Server, caller: &Caller, needs: &[SchemaNeed]) -> Vec<String> {
+pub(super) async fn publish(server: &Server, caller: &Caller, needs: &[SchemaNeed]) -> Vec<Notice> {
     let mut notices = Vec::new();
     for need in needs.iter().filter(|need| need.setting().is_none()) {
         let registered = async { CallerSubjects::open(server, caller).await?.register(need, &mut Vec::new()).await };
         if let Err(reason) = registered.await {
-            notices.push(format!("No schema is registered under {}: {reason}", need.subject));
+            notices
+                .push(Notice::new(Code::Schema, format!("No schema is registered under {}: {reason}", need.subject)));
         }
     }
     notices
@@ -188,7 +196,7 @@ pub(super) async fn publish(server: &Server, caller: &Caller, needs: &[SchemaNee
 
 /// Soft-deletes the subjects of a topic that has been deleted with its stream or table, so that a
 /// new one can have other columns. Returns notices.
-pub(super) async fn delete_subjects(server: &Server, caller: &Caller, dropped: &Definition) -> Vec<String> {
+pub(super) async fn delete_subjects(server: &Server, caller: &Caller, dropped: &Definition) -> Vec<Notice> {
     let mut notices = Vec::new();
     for (part, format) in [("key", dropped.key_format), ("value", dropped.value_format)] {
         let subject = format!("{}-{part}", dropped.topic);
@@ -198,7 +206,7 @@ pub(super) async fn delete_subjects(server: &Server, caller: &Caller, dropped: &
             && image.schemas().latest(&subject).is_some()
             && let Err(reason) = Admin::new(server).delete_schema_versions(caller, &subject, None, false).await
         {
-            notices.push(format!("Subject {subject} is not deleted: {reason}"));
+            notices.push(Notice::new(Code::Schema, format!("Subject {subject} is not deleted: {reason}")));
         }
     }
     notices

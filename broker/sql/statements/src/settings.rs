@@ -7,6 +7,7 @@ use leat_plan::StartPosition;
 use leat_planner::compile::{
     self, Compiled, DIALECT_SETTING, Dialect, JOIN_ORDER_SETTING, MATERIALIZED_SETTING, Session,
 };
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{Statement, StatementKind};
 use leat_sql_catalog::INFERRED_SETTING;
 use leat_sql_runtime::{Catalog, ORPHANED_SETTING, TYPE_PREFIX};
@@ -94,9 +95,10 @@ fn note_ignored_history(mut compiled: Compiled) -> Compiled {
         && plan.graph().is_none()
         && plan.sources().any(|source| source.unordered_history)
     {
-        compiled
-            .notices
-            .push("The linear engine ignores history='unordered', so existing rows can be late.".to_owned());
+        compiled.notices.push(Notice::new(
+            Code::Compatibility,
+            "The linear engine ignores history='unordered', so existing rows can be late.",
+        ));
     }
     compiled
 }
@@ -183,7 +185,14 @@ fn is_known(name: &str) -> bool {
 }
 
 /// Notices about the settings of a request that have no effect. `SET` would refuse them.
-pub(super) fn unknown_settings(settings: &Overrides) -> Vec<String> {
+pub(super) fn unknown_settings(settings: &Overrides) -> Vec<Notice> {
     let unknown = settings.keys().filter(|name| !is_known(name));
-    unknown.map(|name| format!("There is no setting '{name}', so it is ignored. SHOW PROPERTIES lists them.")).collect()
+    unknown
+        .map(|name| {
+            Notice::new(
+                Code::NoEffect,
+                format!("There is no setting '{name}', so it is ignored. SHOW PROPERTIES lists them."),
+            )
+        })
+        .collect()
 }

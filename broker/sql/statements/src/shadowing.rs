@@ -6,6 +6,7 @@ use std::sync::Arc;
 use leat_config::Overrides;
 use leat_metadata::ErrorKind;
 use leat_planner::compile::{ALIAS_PREFIX, Action, Aliases, Compiled, Definition};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{Identifier, Statement, StatementKind};
 use leat_sql_catalog::CatalogError;
 use leat_sql_catalog::names::{declaration, needs_qualified_name};
@@ -23,7 +24,7 @@ pub(super) fn resolve_names(
     authorizer: &SqlAuthorizer<'_>,
     catalog: &mut Arc<Catalog>,
     statement: &Statement,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<Notice>, Failure> {
     stored_streams::select(authorizer, catalog, statement);
     let (names, target) = match &statement.kind {
         // These reach an ignored definition, so that it can be removed. With a schema, an alias does not hide it.
@@ -55,9 +56,14 @@ pub(super) fn resolve_names(
     Ok(notices)
 }
 
-fn notice(Shadow { name, owner, topic, is_in_effect }: &Shadow) -> String {
+fn notice(Shadow { name, owner, topic, is_in_effect }: &Shadow) -> Notice {
     let effect = if *is_in_effect { "decides the columns of" } else { "is ignored, and the name means" };
-    format!("The definition {name} {effect} topic {topic}, which its owner {owner} may not create. See `leat doctor`.")
+    Notice::new(
+        Code::NameResolution,
+        format!(
+            "The definition {name} {effect} topic {topic}, which its owner {owner} may not create. See `leat doctor`."
+        ),
+    )
 }
 
 /// For a statement that changes a definition, and cannot apply to the topic of its name instead.
@@ -120,27 +126,33 @@ pub(super) fn assign_name(
         settings.extend(qualify(authorizer, definition));
         if std::mem::take(replaces) {
             let name = definition.declared_name();
-            compiled.notices.push(format!(
+            compiled.notices.push(Notice::new(Code::NameResolution, format!(
                 "The earlier {name} remains, as public.{name} in DROP. Its pipelines and views use it until they are replaced."
-            ));
+            )));
         }
-        compiled.notices.push(format!(
-            "{} {} has this name only for you. To share it, drop it, and declare it with the permission to create \
+        compiled.notices.push(Notice::new(
+            Code::NameResolution,
+            format!(
+                "{} {} has this name only for you. To share it, drop it, and declare it with the permission to create \
              topic {topic}.",
-            kind_name(definition),
-            definition.declared_name()
+                kind_name(definition),
+                definition.declared_name()
+            ),
         ));
     }
     Ok(authorizer.with_auth_context(|auth| catalog.check_spellings(auth, &compiled.action))?)
 }
 
 /// Says what the aliases in a stored statement mean, except for those that the client has too.
-pub(super) fn alias_notices(catalog: &Catalog, stored: &leat_metadata::Statement) -> Vec<String> {
+pub(super) fn alias_notices(catalog: &Catalog, stored: &leat_metadata::Statement) -> Vec<Notice> {
     let own = Overrides::from_iter(catalog.definitions.aliases.settings_for(&stored.text));
     let others = stored.settings.iter().filter(|(setting, user)| own.get(*setting) != Some(*user));
     let notice = |(setting, user): (&String, &String)| {
         let alias = setting.strip_prefix(ALIAS_PREFIX)?;
-        Some(format!("In the stored statement of {}, {alias} means \"{alias}@{user}\".", stored.name))
+        Some(Notice::new(
+            Code::NameResolution,
+            format!("In the stored statement of {}, {alias} means \"{alias}@{user}\".", stored.name),
+        ))
     };
     others.filter_map(notice).collect()
 }

@@ -9,6 +9,7 @@ use leat_plan::{Body, ColumnOrigin, Format, PhysicalPlan, Stage, Window};
 use leat_planner::compile::{
     AGGREGATES, Definition, DefinitionColumn, JOINED_SUFFIX, SourceKind, format_name, is_hidden_column,
 };
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{Show, redact};
 use leat_rows::MIN_TIMESTAMP;
 use leat_values::expr::function;
@@ -166,7 +167,11 @@ pub(super) async fn create(catalog: &Catalog, name: &str, out: &EventSender) -> 
     let entry = catalog.visible().find(|entry| entry.statement.name == name);
     let entry = entry.ok_or_else(|| CatalogError::UnknownName { name: name.to_owned() })?;
     if let Some(dialect) = entry.statement.settings.get(leat_planner::compile::DIALECT_SETTING) {
-        out.send(Event::Notice(format!("{name} was created after SET 'dialect' = '{dialect}'."))).await?;
+        out.send(Event::Notice(Notice::new(
+            Code::Detail,
+            format!("{name} was created after SET 'dialect' = '{dialect}'."),
+        )))
+        .await?;
     }
     out.send_notices(super::shadowing::alias_notices(catalog, &entry.statement)).await?;
     out.send_table(&["statement"], [vec![json!(format!("{};", redact(&entry.statement.text)))]]).await
@@ -181,7 +186,7 @@ pub(super) async fn describe_all(
 ) -> Result<(), ScriptError> {
     send_definitions(pipelines, catalog, target, out).await?;
     for definition in listed(catalog, target) {
-        out.send(Event::Notice(format!("{}:", definition.name))).await?;
+        out.send(Event::Notice(Notice::new(Code::Detail, format!("{}:", definition.name)))).await?;
         describe(pipelines, catalog, &definition.name, true, out).await?;
     }
     Ok(())
@@ -292,7 +297,11 @@ async fn collect_reports(
 ) -> Result<Reports, ScriptError> {
     let reports = Reports::collect(pipelines, pipeline).await;
     for node in &reports.unresponsive {
-        out.send(Event::Notice(format!("broker {node} did not respond: its stages are not shown"))).await?;
+        out.send(Event::Notice(Notice::new(
+            Code::IncompleteResult,
+            format!("broker {node} did not respond: its stages are not shown"),
+        )))
+        .await?;
     }
     Ok(reports)
 }
@@ -311,8 +320,11 @@ pub(super) async fn task_reports(
     out: &EventSender,
 ) -> Result<Vec<TaskReport>, ScriptError> {
     if entry.statement.paused && out.accepts_status_notices {
-        let notice = "After a restart or a leader change, a paused pipeline shows the counts of its last snapshot, if it can load one.";
-        out.send(Event::Notice(notice.to_owned())).await?;
+        let notice = Notice::new(
+            Code::IncompleteResult,
+            "After a restart or a leader change, a paused pipeline shows the counts of its last snapshot, if it can load one.",
+        );
+        out.send(Event::Notice(notice)).await?;
     }
     let stages = entry.stages(&pipelines.server.image());
     let name = |report: StageReport| {
@@ -361,7 +373,10 @@ pub(super) async fn describe(
     }
     if let Some(Definition { schemas, .. }) = catalog.definitions.get(name).filter(|_| extended) {
         let notices = [("keys", &schemas.key), ("values", &schemas.value)].into_iter().filter_map(|(part, schema)| {
-            Some(format!("The reader schema of the {part} of {name} has the id {}.", schema.reader.as_ref()?.id?))
+            Some(Notice::new(
+                Code::Detail,
+                format!("The reader schema of the {part} of {name} has the id {}.", schema.reader.as_ref()?.id?),
+            ))
         });
         out.send_notices(notices.collect()).await?;
     }
@@ -379,7 +394,8 @@ pub(super) async fn describe(
     match catalog.pipelines().find(|entry| entry.statement.name == name) {
         Some(entry) if extended => {
             let rules = rules_version(&entry.statement.settings);
-            out.send(Event::Notice(format!("{name} follows the rules of version {rules}."))).await?;
+            out.send(Event::Notice(Notice::new(Code::Detail, format!("{name} follows the rules of version {rules}."))))
+                .await?;
             control::report_state(pipelines, name, out).await?;
             describe_stages(pipelines, entry, out).await?;
             let savepoints =
@@ -388,7 +404,11 @@ pub(super) async fn describe(
         }
         Some(_) => Ok(()),
         None if extended && catalog.visible().any(|it| it.statement.name == name && it.statement.is_virtual_view()) => {
-            out.send(Event::Notice(format!("{name} is a view without a pipeline: its readers run its query."))).await
+            out.send(Event::Notice(Notice::new(
+                Code::Detail,
+                format!("{name} is a view without a pipeline: its readers run its query."),
+            )))
+            .await
         }
         None if catalog.definitions.get(name).is_none() => {
             Err(CatalogError::UnknownName { name: name.to_owned() }.into())

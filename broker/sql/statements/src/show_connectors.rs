@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use leat_metadata::Connector;
+use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::AuthContext;
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::connectors::status::{Description, describe};
@@ -41,7 +42,12 @@ pub(crate) async fn run(
     let mut warnings = Vec::from_iter(join_all(rejections).await.into_iter().flatten());
     let (image, mut rows) = (pipelines.server.image(), Vec::new());
     for Description { connector, state, error, broker, report } in connectors {
-        warnings.extend(report.warnings.iter().map(|warning| format!("Connector '{}': {warning}", connector.name)));
+        warnings.extend(
+            report
+                .warnings
+                .iter()
+                .map(|warning| Notice::new(Code::ConnectorState, format!("Connector '{}': {warning}", connector.name))),
+        );
         rows.push(vec![
             cell(Some(&connector.name)),
             cell(Some(&connector.kind)),
@@ -61,14 +67,17 @@ pub(crate) async fn run(
 }
 
 /// It omits the reasons, which quote values that the client may have no permission to read.
-async fn rejection_notice(pipelines: &Pipelines, connector: &Connector) -> Option<String> {
+async fn rejection_notice(pipelines: &Pipelines, connector: &Connector) -> Option<Notice> {
     if connector.is_dropped() || !has_rejected(pipelines, connector).await? {
         return None;
     }
     let name = &connector.name;
-    Some(format!(
-        "Connector '{name}' has rejected rows, which are missing or stale unless they were corrected since. For the \
+    Some(Notice::new(
+        Code::RejectedRows,
+        format!(
+            "Connector '{name}' has rejected rows, which are missing or stale unless they were corrected since. For the \
          reasons, run: leat consume {name}-rejected --until latest --json"
+        ),
     ))
 }
 

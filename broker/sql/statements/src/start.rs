@@ -7,6 +7,7 @@ use leat_metadata::OWNERSHIP_LEVEL;
 use leat_node::server::Server;
 use leat_plan::graph::{Graph, NodeKind};
 use leat_plan::{PhysicalPlan, StartPosition};
+use leat_planner::notice::{Code, Notice};
 use leat_sql_runtime::{Catalog, declarations, start_offsets};
 
 use super::progress;
@@ -33,7 +34,7 @@ pub(super) async fn record(
 }
 
 /// A notice for each source whose several writers cannot record the watermarks that the graph waits for.
-pub(super) fn watermark_notices(server: &Server, catalog: &Catalog, graph: &Graph) -> Vec<String> {
+pub(super) fn watermark_notices(server: &Server, catalog: &Catalog, graph: &Graph) -> Vec<Notice> {
     let (image, mut notices) = (server.image(), Vec::new());
     for (id, node) in graph.nodes.iter().enumerate() {
         if let NodeKind::Scan(scan) = &node.kind
@@ -43,11 +44,11 @@ pub(super) fn watermark_notices(server: &Server, catalog: &Catalog, graph: &Grap
             && let Some(topic) = image.topic(&scan.source.topic)
             && progress::writers(catalog, topic.id).count() > 1
         {
-            notices.push(format!(
+            notices.push(Notice::new(Code::EmitDelay, format!(
                 "Topic {} has several writers, so windows and joins can stay open until all its existing records are \
                  read, which takes more state. One writer with UNION ALL, or START FROM LATEST, avoids that.",
                 topic.name
-            ));
+            )));
         }
     }
     notices.dedup();

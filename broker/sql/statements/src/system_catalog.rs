@@ -11,6 +11,7 @@ use leat_metadata::acl::Operation;
 use leat_metadata::record::TopicRole;
 use leat_planner::compile::system::{Relation, SystemCatalog, is_system_name, lists_columns};
 use leat_planner::compile::{ClientInfo, DIALECT_SETTING, Definition, Dialect, JOINED_SUFFIX};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{Binding, Identifier, Statement, StatementKind};
 use leat_sql_catalog::view_topics;
 use leat_sql_runtime::Catalog;
@@ -179,11 +180,14 @@ async fn add_columns(
         system.set_columns(&topic.name, columns);
     }
     if !pending.is_empty() {
-        let notice = format!(
-            "Warning: the catalog may lack columns of these topics, which are offline or could not be sampled within \
+        let notice = Notice::warning(
+            Code::IncompleteResult,
+            format!(
+                "the catalog may lack columns of these topics, which are offline or could not be sampled within \
              {} s: {}. Repeat the query, or declare them with CREATE STREAM.",
-            SAMPLING_TIMEOUT.as_secs(),
-            infer::list(pending.iter().map(|name| (*name).to_owned()))
+                SAMPLING_TIMEOUT.as_secs(),
+                infer::list(pending.iter().map(|name| (*name).to_owned()))
+            ),
         );
         cx.out.send(Event::Notice(notice)).await?;
     }

@@ -11,6 +11,7 @@ use leat_metadata::record::TopicRole;
 use leat_plan::Stage;
 use leat_plan::graph::NodeKind;
 use leat_planner::compile::{Action, Session};
+use leat_planner::notice::{Code, Notice};
 use leat_protocol::Uuid;
 use leat_sql_catalog::{Lineage, query_topics};
 use leat_sql_runtime::budget::max_message_bytes;
@@ -29,8 +30,13 @@ pub(super) const TIE_WARNING: &str = "a key has different records with the same 
     pipelines and other queries may use another of them. Write the key again with a later timestamp.";
 
 /// For a client that may read the results, but not see the pipeline.
-const HIDDEN_NOTICE: &str = "A pipeline upstream has late or rejected rows, or does not run: ask its owner.";
-const HIDDEN_WARNING: &str = "Warning: a pipeline upstream could not carry some values exactly: ask its owner.";
+const HIDDEN_NOTICE: Notice = Notice::constant(
+    Code::IncompleteResult,
+    "A pipeline upstream has late or rejected rows, or does not run: ask its owner.",
+);
+const HIDDEN_WARNING: Notice =
+    Notice::constant(Code::InexactValue, "a pipeline upstream could not carry some values exactly: ask its owner.")
+        .labeled();
 
 /// Whether a script comes from a `WindowedTable` of leat-client, which takes any notice for a timeout
 /// and has `record_counts` instead. Released versions can be recognized only by their text.
@@ -51,8 +57,8 @@ pub(super) struct Upstream<'a> {
     /// The query waits for its pipelines, and reports a paused one itself.
     waits: bool,
     /// The notices of the last report, which are not repeated.
-    notices: Vec<String>,
-    source_notices: Vec<String>,
+    notices: Vec<Notice>,
+    source_notices: Vec<Notice>,
 }
 
 impl<'a> Upstream<'a> {
@@ -138,14 +144,17 @@ impl<'a> Upstream<'a> {
         Ok(())
     }
 
-    async fn notices_of(&self, image: &Image, entry: &CatalogEntry) -> Vec<String> {
+    async fn notices_of(&self, image: &Image, entry: &CatalogEntry) -> Vec<Notice> {
         let (name, number, mut notices) = (&entry.statement.name, entry.statement.number, Vec::new());
         let Some(topics) = &entry.statement.topics else { return notices };
         let reports = self.reports_of(number).await;
         let state = PipelineState::of(&self.pipelines.server, entry, &reports);
         let is_reported = self.waits && state == PipelineState::Paused(None);
         if state != PipelineState::Running && !is_reported {
-            notices.push(format!("Results may be missing: pipeline {name} {}.", state.predicate()));
+            notices.push(Notice::new(
+                Code::IncompleteResult,
+                format!("Results may be missing: pipeline {name} {}.", state.predicate()),
+            ));
         }
         let see = |topic: Option<Uuid>| {
             topic.and_then(|id| image.topic_by_id(id)).map_or_else(String::new, |it| format!(": see topic {}", it.name))
@@ -154,40 +163,50 @@ impl<'a> Upstream<'a> {
         let late: u64 = stages.iter().map(|report| late_rows(entry, report)).sum();
         if late > 0 {
             let rows = counted(late, "late row");
-            notices.push(format!("Pipeline {name} has dropped {rows}{}. {HISTORY_HINT}", see(topics.late)));
+            notices.push(Notice::new(
+                Code::LateRows,
+                format!("Pipeline {name} has dropped {rows}{}. {HISTORY_HINT}", see(topics.late)),
+            ));
         } else if stages.iter().any(|report| report.status.counts.window_late > 0) {
-            notices.push(format!(
-                "Pipeline {name} has rows that were late for some of their windows{}.",
-                see(topics.late)
+            notices.push(Notice::new(
+                Code::LateRows,
+                format!("Pipeline {name} has rows that were late for some of their windows{}.", see(topics.late)),
             ));
         }
         let rejected: u64 = stages.iter().map(rejected_rows).sum();
         if rejected > 0 {
             let is_view = entry.definition().is_some_and(|definition| definition.is_materialized_view);
             let notice = rejections_notice(name, is_view, rejected, &see(topics.rejected));
-            notices.push(notice + self.inference_hint(entry).unwrap_or_default().as_str());
+            notices.push(Notice::new(
+                Code::RejectedRows,
+                notice + self.inference_hint(entry).unwrap_or_default().as_str(),
+            ));
         }
         let is_visible = || self.visible.pipelines().any(|it| it.statement.number == number);
         if !notices.is_empty() && !is_visible() {
-            return vec![HIDDEN_NOTICE.to_owned()];
+            return vec![HIDDEN_NOTICE];
         }
         notices.extend(super::warnings::notices(self.pipelines, entry, &reports).await);
         if !notices.is_empty() && !is_visible() {
-            return vec![HIDDEN_WARNING.to_owned()];
+            return vec![HIDDEN_WARNING];
         }
         let subject = || if is_visible() { format!("pipeline {name}") } else { "a pipeline upstream".to_owned() };
         let nodes = || stages.iter().flat_map(|report| &report.status.node_counts);
         if nodes().any(|(_, counts)| counts.ties > 0) {
-            notices.push(format!("Warning: in a table that {} reads, {TIE_WARNING}", subject()));
+            notices
+                .push(Notice::warning(Code::Semantics, format!("in a table that {} reads, {TIE_WARNING}", subject())));
         }
         let bytes = nodes().map(|(_, counts)| counts.largest_record_bytes).max().unwrap_or(0);
         let limit = max_message_bytes(&self.pipelines.server, topics.output) as u64;
         if bytes > limit {
-            notices.push(format!(
-                "Warning: {} has written a record of about {bytes} bytes, beyond its output's max.message.bytes={limit}, \
+            notices.push(Notice::warning(
+                Code::Topic,
+                format!(
+                    "{} has written a record of about {bytes} bytes, beyond its output's max.message.bytes={limit}, \
                  so consumers and mirrors may fail on it. Results are not compressed, and a join combines rows. \
                  Raise the limit, or select fewer columns.",
-                subject()
+                    subject()
+                ),
             ));
         }
         notices
@@ -195,22 +214,23 @@ impl<'a> Upstream<'a> {
 
     /// The counts of a terminated pipeline are gone, and those of a paused one can be outdated. Their
     /// side outputs remain.
-    async fn add_side_outputs(&self, image: &Image, notices: &mut Vec<String>) {
+    async fn add_side_outputs(&self, image: &Image, notices: &mut Vec<Notice>) {
         let server = &self.pipelines.server;
         for topic in self.topics.iter().filter_map(|id| image.topic_by_id(*id)) {
-            for kind in ["late", "rejected"] {
+            for (kind, code) in [("late", Code::LateRows), ("rejected", Code::RejectedRows)] {
                 if let Some(side) = image.topic(&format!("{}-{kind}", topic.name))
                     && side.role == TopicRole::SideOutput
                     && image.pipeline_writing_to(topic.id).is_none_or(|writer| writer.paused)
                     && image.connector_using_topic(side.id).is_none_or(|it| !connectors::is_source(self.pipelines, it))
-                    && !notices.iter().any(|notice| notice.contains(&*side.name))
+                    && !notices.iter().any(|notice| notice.message.contains(&*side.name))
                     && let Ok(ends) =
                         progress::end_offsets(server, side.id, 0..side.partition_count(), Instant::now()).await
                     && ends.iter().any(|(_, end)| *end > 0)
                 {
                     let writer =
                         if image.connector_using_topic(side.id).is_some() { "Table" } else { "A pipeline that wrote" };
-                    notices.push(format!("{writer} {} had {kind} rows: see topic {}.", topic.name, side.name));
+                    let message = format!("{writer} {} had {kind} rows: see topic {}.", topic.name, side.name);
+                    notices.push(Notice::new(code, message));
                 }
             }
         }

@@ -10,6 +10,7 @@ use leat_node::clock::now_ms;
 use leat_node::schema_validation::{CATCH_UP_TIMEOUT, RecordValidator, VALIDATION_TIMEOUT};
 use leat_node::server::Server;
 use leat_planner::compile::NewRecord;
+use leat_planner::notice::{Code, Notice};
 use leat_protocol::{Uuid, partitioner};
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::budget::max_message_bytes;
@@ -65,9 +66,12 @@ pub(super) async fn insert(
     };
     let age_max_ms = config.age_max_ms();
     if let Some((name, ms)) = age_max_ms.filter(|ms| oldest_record_age_ms > Some(*ms)).map(|ms| (&topic.name, ms)) {
-        out.send(Event::Notice(format!(
-            "A ROWTIME is older than retention.ms={ms} of topic {name}, so the row may be deleted soon. \
+        out.send(Event::Notice(Notice::new(
+            Code::Topic,
+            format!(
+                "A ROWTIME is older than retention.ms={ms} of topic {name}, so the row may be deleted soon. \
              `leat topic alter {name} --config retention.ms=-1` keeps it."
+            ),
         )))
         .await?;
     }

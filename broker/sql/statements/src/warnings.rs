@@ -3,6 +3,7 @@
 use leat_formats::Warning;
 use leat_node::server::Server;
 use leat_planner::compile::Action;
+use leat_planner::notice::{Code, Notice};
 use leat_sql_runtime::{CatalogEntry, Pipelines, Reports};
 
 use super::{boxed, reader_schemas, upgrade};
@@ -30,13 +31,16 @@ pub async fn pipeline_warnings(pipelines: &Pipelines, entry: &CatalogEntry, repo
 }
 
 /// [`pipeline_warnings`] as notices.
-pub(super) async fn notices(pipelines: &Pipelines, entry: &CatalogEntry, reports: &Reports) -> Vec<String> {
+pub(super) async fn notices(pipelines: &Pipelines, entry: &CatalogEntry, reports: &Reports) -> Vec<Notice> {
     let texts = pipeline_warnings(pipelines, entry, reports).await;
-    texts.iter().map(|text| format!("Warning: pipeline {}: {text}", entry.statement.name)).collect()
+    texts
+        .iter()
+        .map(|text| Notice::warning(Code::InexactValue, format!("pipeline {}: {text}", entry.statement.name)))
+        .collect()
 }
 
 /// The warnings of a query that are known before it runs.
-pub(super) fn of_query(server: &Server, action: &Action) -> Vec<String> {
+pub(super) fn of_query(server: &Server, action: &Action) -> Vec<Notice> {
     let texts = match action {
         Action::Query(query) => {
             query.graph.sources().filter_map(|it| reader_schemas::absent_properties(server, it)).collect()
@@ -46,5 +50,5 @@ pub(super) fn of_query(server: &Server, action: &Action) -> Vec<String> {
         }
         _ => Vec::new(),
     };
-    texts.iter().map(|text| format!("Warning: {text}")).collect()
+    texts.iter().map(|text| Notice::warning(Code::InexactValue, text)).collect()
 }

@@ -141,6 +141,11 @@ async fn render_events(sql: &mut Sql, text: &str, renderer: &mut Renderer) -> Re
     loop {
         // Rows that arrive together are rendered together, so that their columns line up.
         match tokio::time::timeout(RENDER_LINGER, events.next_change()).await {
+            // Scripts compare the text, so only a terminal also gets the code.
+            Ok(Ok(Some(ChangeEvent::Event(Event::Notice(text))))) if std::io::stdout().is_terminal() => {
+                let code = events.last_notice().and_then(|notice| notice.code.as_ref());
+                renderer.write_message(&code.map(|code| format!("{text} [{code}]")).unwrap_or(text), false)?;
+            }
             Ok(Ok(Some(event))) => renderer.push(event)?,
             Ok(Ok(None)) => return Ok(()),
             Ok(Err(error)) => return Err(statement_error(error)),

@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use leat_planner::compile::ClientInfo;
+use leat_sql::notice::{self, Notice};
 use leat_sql::prepared::Connection;
 use leat_sql_runtime::account::Reservation;
 use leat_values::SqlState;
@@ -213,6 +214,19 @@ impl Session<'_> {
     fn notify(&mut self, severity: Severity, state: SqlState, message: &str) {
         if severity >= self.settings.current().min_severity {
             self.client.socket.send(NoticeResponse::new(Error::new(state, message).fields(severity.name())));
+        }
+    }
+
+    /// Sends a statement's notice. Its code is in the field Routine, which drivers expose but do not print.
+    fn send_notice(&mut self, notice: &Notice) {
+        let (severity, state) = match notice.severity() {
+            notice::Severity::Info => (Severity::Notice, SqlState::SUCCESSFUL_COMPLETION),
+            notice::Severity::Warning => (Severity::Warning, SqlState::WARNING),
+        };
+        if severity >= self.settings.current().min_severity {
+            let mut fields = Error::new(state, &*notice.message).fields(severity.name());
+            fields.push((b'R', notice.code.name().to_owned()));
+            self.client.socket.send(NoticeResponse::new(fields));
         }
     }
 }

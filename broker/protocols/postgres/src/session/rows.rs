@@ -191,9 +191,7 @@ impl Session<'_> {
                 rows.columns.get_or_insert_with(|| execution.columns());
                 rows.queue.push_back(row);
             }
-            Some(Output::Notice(text)) => {
-                self.notify(Severity::Warning, SqlState::WARNING, text.trim_start_matches("Warning: "));
-            }
+            Some(Output::Notice(notice)) => self.send_notice(&notice),
             Some(Output::Info(text)) => self.notify(Severity::Debug, SqlState::SUCCESSFUL_COMPLETION, &text),
             Some(Output::Writes(writes)) => {
                 rows.inserted_rows += writes.rows();

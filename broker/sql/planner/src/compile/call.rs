@@ -8,6 +8,7 @@ use super::session::DialectRules;
 use super::time;
 use super::typer::{Resolver, compile_expr, location_of};
 use super::{conventions, strict};
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, ErrorKind};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
@@ -54,9 +55,9 @@ pub(super) fn arguments(call: &ast::Function, at: Location) -> Result<Vec<&ast::
             FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => arguments.push(expr),
             FunctionArg::Unnamed(FunctionArgExpr::Wildcard) if list.args.len() == 1 => {}
             FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
-                super::notices::add(format!(
-                    "Warning: {} ignores the argument *: name the columns instead.",
-                    call.name
+                super::notices::add(Notice::warning(
+                    Code::NoEffect,
+                    format!("{} ignores the argument *: name the columns instead.", call.name),
                 ));
             }
             _ => return Err(Error::unsupported(at, "named arguments are not supported here")),
@@ -171,8 +172,11 @@ fn round(
         CeilFloorKind::Scale(scale) if rules.corrections.rounds_to_scale => {
             arguments.push(super::number::literal(scale, rules)?);
         }
-        CeilFloorKind::Scale(_) => super::notices::add(format!(
-            "Warning: with this statement's rules, {name} ignores its scale: for two digits, write {name}(x * 100) / 100."
+        CeilFloorKind::Scale(_) => super::notices::add(Notice::warning(
+            Code::NoEffect,
+            format!(
+                "with this statement's rules, {name} ignores its scale: for two digits, write {name}(x * 100) / 100."
+            ),
         )),
     }
     function(name, rules, arguments, at)
@@ -251,7 +255,7 @@ fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Resu
             }
             // The statement asks for rounding.
             _ if name == "ROUND" => {
-                super::notices::without(strict::ROUNDED_NUMERIC, || compile_expr(argument, resolver))?
+                super::notices::without(&strict::ROUNDED_NUMERIC, || compile_expr(argument, resolver))?
             }
             _ => compile_expr(argument, resolver)?,
         });

@@ -1,6 +1,7 @@
 //! Implicit conversions: finds the common type of values and coerces a value to another type.
 
 use super::scope::TypedExpr;
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use leat_values::SqlState;
 use leat_values::decimal::{DIGITS_MAX, Decimal};
@@ -242,8 +243,9 @@ fn narrowed(from: &Type, to: &Type) -> Type {
     match (from, to) {
         (Type::BigInt, Type::Integer) => Type::Integer,
         _ if from.is_micros() && from.in_millis() == *to => {
-            super::notices::add(format!(
-                "Warning: a {to} column has milliseconds, so it drops the microseconds of a {from}."
+            super::notices::add(Notice::warning(
+                Code::InexactValue,
+                format!("a {to} column has milliseconds, so it drops the microseconds of a {from}."),
             ));
             to.clone()
         }

@@ -11,6 +11,7 @@ use super::insert::resolve_source;
 use super::schemas::is_flink_format_option;
 use super::source::Options;
 use super::{Action, Catalog, Definition, Dialect, Session};
+use crate::notice::{Code, Notice};
 use crate::sql::{self, ConnectorStatement, Define, Error, Setting, StatementKind};
 
 /// A value of `'connector'` that has a driver.
@@ -226,9 +227,12 @@ pub(super) fn check_query(kind: &StatementKind, catalog: &Catalog, session: &Ses
             Some(ConnectorKind::Http) => "",
             _ => continue,
         };
-        super::notices::add(format!(
-            "Warning: {} is a sink, so this reads the rows that were inserted in Leat, not those in the other system.{remedy}",
-            table.name
+        super::notices::add(Notice::warning(
+            Code::Semantics,
+            format!(
+                "{} is a sink, so this reads the rows that were inserted in Leat, not those in the other system.{remedy}",
+                table.name
+            ),
         ));
     }
     Ok(())

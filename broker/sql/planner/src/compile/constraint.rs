@@ -3,6 +3,7 @@
 use super::catalog::Definition;
 use super::notices;
 use super::session::DialectRules;
+use crate::notice::{Code, Notice};
 use crate::sql::{Define, Error};
 use leat_plan::Field;
 use leat_values::expr::Expr;
@@ -63,7 +64,10 @@ pub(super) fn declared(define: &Define, definition: &Definition, rules: DialectR
     let mut names: Vec<&str> = unchecked.map(|it| define.columns[it.column].name.text.as_str()).collect();
     if !is_enforced && !names.is_empty() {
         names.dedup();
-        notices::add(format!("Warning: the constraints of '{}' are not enforced. {REMEDY}", names.join("', '")));
+        notices::add(Notice::warning(
+            Code::NoEffect,
+            format!("the constraints of '{}' are not enforced. {REMEDY}", names.join("', '")),
+        ));
     }
     // The other dialects do not check inserted values either.
     if rules.is_strict { constraints } else { Vec::new() }
@@ -95,7 +99,7 @@ impl Definition {
             let check = constraint.check(Expr::Column(constraint.column), self);
             match rows.iter().find_map(|(row, _)| check.eval(row).err()) {
                 Some(error) if constraint.is_enforced => return Err(Error::evaluating(at, error)),
-                Some(error) => notices::add(format!("Warning: {error}. {REMEDY}")),
+                Some(error) => notices::add(Notice::warning(Code::NoEffect, format!("{error}. {REMEDY}"))),
                 None => {}
             }
         }

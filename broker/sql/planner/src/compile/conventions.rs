@@ -5,18 +5,22 @@ use super::catalog::Dialect;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
 use super::{notices, postgresql};
+use crate::notice::{Code, Notice};
 use leat_values::decimal::Decimal;
 use leat_values::expr::{Expr, Operator};
 use leat_values::overflow;
 use leat_values::value::{Type, Value};
 
 fn note(convention: &str, remedy: &str) {
-    notices::add(format!("Unlike in PostgreSQL and DuckDB, {convention}: {remedy}."));
+    notices::add(Notice::new(Code::Semantics, format!("Unlike in PostgreSQL and DuckDB, {convention}: {remedy}.")));
 }
 
 /// Warns of a convention of ksqlDB or Flink that is rarely what a statement means.
 pub(super) fn warn(convention: &str, remedy: &str) {
-    notices::add(format!("Warning: in this dialect, {convention}: {remedy}, or SET 'dialect' = 'standard'."));
+    notices::add(Notice::warning(
+        Code::Semantics,
+        format!("in this dialect, {convention}: {remedy}, or SET 'dialect' = 'standard'."),
+    ));
 }
 
 const USE_POSTGRES: &str = "SET 'dialect' = 'postgresql' changes that";

@@ -9,6 +9,7 @@ use super::query::{Item, ItemValue};
 use super::scope::{Scope, TypedExpr};
 use super::session::{DialectRules, Session};
 use super::typer::{RowResolver, compile_expr, condition, location_of};
+use crate::notice::{Code, Notice};
 use crate::sql::walk::{contains, find_all, item_expr};
 use crate::sql::{Error, Query, WindowClause};
 use leat_plan::{Aggregate, CivilUnit, Emit, Field, Window};
@@ -109,7 +110,7 @@ pub(super) fn compile_aggregate(
     items: &[Item<'_>],
     further_exprs: &[&ast::Expr],
     session: &Session,
-    notices: &mut Vec<String>,
+    notices: &mut Vec<Notice>,
 ) -> Result<Grouping, Error> {
     if !is_plainly_grouped(query) {
         scope.rules.corrections.require_extended_syntax("this aggregation without GROUP BY", query.at)?;
@@ -414,7 +415,7 @@ fn emit(
     windowed: bool,
     grace_ms: i64,
     rules: DialectRules,
-    notices: &mut Vec<String>,
+    notices: &mut Vec<Notice>,
 ) -> Result<Emit, Error> {
     let Some((emit, at)) = query.emit else {
         return Ok(if windowed && rules.emits_final_by_default { Emit::Final } else { Emit::Changes });
@@ -424,9 +425,12 @@ fn emit(
     }
     let is_grace_given = query.window.as_ref().is_some_and(|window| window.grace_ms.is_some());
     if emit == Emit::Final && grace_ms > 0 && !is_grace_given {
-        notices.push(format!(
-            "EMIT FINAL: a window emits its result {} h after its end, in event time; GRACE PERIOD changes that.",
-            grace_ms / 3_600_000
+        notices.push(Notice::new(
+            Code::EmitDelay,
+            format!(
+                "EMIT FINAL: a window emits its result {} h after its end, in event time; GRACE PERIOD changes that.",
+                grace_ms / 3_600_000
+            ),
         ));
     }
     Ok(emit)

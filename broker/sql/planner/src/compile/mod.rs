@@ -101,6 +101,7 @@ pub use system::{ClientInfo, CursorInfo, ParameterChange, StatementInfo};
 pub use user_function::{FUNCTION_PREFIX, FunctionAction, UserFunction, UserFunctions};
 pub use view::View;
 
+use crate::notice::Notice;
 use crate::sql::{Assert, ConnectorStatement, ObjectKind, Print, Show};
 use leat_plan::graph::{FatalRows, Graph, SortKey};
 use leat_plan::{Field, PhysicalPlan, Plan, TimestampFormat};
@@ -116,7 +117,7 @@ pub struct Compiled {
     pub action: Action,
     /// Notices for the user, one sentence each, such as the start position or options that have no
     /// effect.
-    pub notices: Vec<String>,
+    pub notices: Vec<Notice>,
 }
 
 /// What a statement does.

@@ -4,6 +4,7 @@ use super::coerce::{cast_to, coerce, precision_and_scale, unify};
 use super::scope::TypedExpr;
 use super::session::DialectRules;
 use super::typer::{Resolver, compile_expr, location_of};
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, Identifier, to_identifier};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
@@ -237,7 +238,10 @@ pub(super) fn field(operand: TypedExpr, name: &Identifier, rules: DialectRules) 
     if let Type::Map(_, value) = &operand.data_type
         && rules.is_strict
     {
-        super::notices::add(format!("'{}' is read as a key of a map, so its case must match.", name.text));
+        super::notices::add(Notice::new(
+            Code::Semantics,
+            format!("'{}' is read as a key of a map, so its case must match.", name.text),
+        ));
         let key = Expr::Literal(Value::string(&name.text));
         return Ok(TypedExpr::new(Expr::Entry(operand.expr.into(), key.into()), Type::clone(value)));
     }

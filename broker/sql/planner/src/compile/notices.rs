@@ -2,16 +2,16 @@
 //! expression. A statement is compiled on one thread, and its notices never affect its plan.
 
 use super::Compiled;
+use crate::notice::Notice;
 use crate::sql::Error;
 use std::cell::RefCell;
 
 thread_local! {
-    static NOTICES: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+    static NOTICES: RefCell<Option<Vec<Notice>>> = const { RefCell::new(None) };
 }
 
 /// Adds a notice to the statement that is being compiled, unless it already has it.
-pub(super) fn add(notice: impl Into<String>) {
-    let notice = notice.into();
+pub(super) fn add(notice: Notice) {
     NOTICES.with_borrow_mut(|notices| {
         if let Some(notices) = notices.as_mut().filter(|notices| !notices.contains(&notice)) {
             notices.push(notice);
@@ -36,7 +36,7 @@ pub(super) fn muted<T>(compile: impl FnOnce() -> T) -> T {
 }
 
 /// Runs `compile`, and discards `notice` if it adds that.
-pub(super) fn without<T>(notice: &str, compile: impl FnOnce() -> T) -> T {
+pub(super) fn without<T>(notice: &Notice, compile: impl FnOnce() -> T) -> T {
     let has_notice = NOTICES.with_borrow(|notices| notices.iter().flatten().any(|it| it == notice));
     let result = compile();
     NOTICES.with_borrow_mut(|notices| {

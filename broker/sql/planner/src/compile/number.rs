@@ -4,6 +4,7 @@ use super::coerce::{exact_literal_type, precision_and_scale, unpadded};
 use super::postgresql;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, parse_type_name};
 use leat_values::SqlState;
 use leat_values::decimal::{Decimal, WIDE_SCALE, cap_precision};
@@ -227,8 +228,11 @@ fn decimal_result_type(op: Operator, left: &Type, right: &Type, rules: DialectRu
     // A lack of integer digits is an error, but a rounded fraction would go unnoticed.
     let kept_scale = capped_scale.max(scale.min(WIDE_SCALE.max(max_scale)));
     if op == Operator::Multiply && kept_scale < scale {
-        super::notices::add(format!(
-            "A product of decimals is rounded from {scale} to {kept_scale} places: cast its factors to a smaller DECIMAL(p, s)."
+        super::notices::add(Notice::new(
+            Code::InexactValue,
+            format!(
+                "A product of decimals is rounded from {scale} to {kept_scale} places: cast its factors to a smaller DECIMAL(p, s)."
+            ),
         ));
     }
     let (shown_precision, shown_scale) = result_digits(op, &unpadded(left), &unpadded(right))?;

@@ -7,6 +7,7 @@ use super::nested;
 use super::scope::{Scope, TypedExpr};
 use super::session::{DialectRules, Session};
 use super::typer::{RowResolver, compile_expr, location_of};
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, Query};
 use leat_plan::{Field, Source, StartPosition, TombstonePolicy};
 use leat_values::SqlState;
@@ -164,7 +165,10 @@ pub(super) fn items_in_scopes<'a>(
                     ));
                 }
                 if !target[0].matches_wildcard(item) {
-                    super::notices::add(format!("'{item}' names no table in FROM, and is read as *."));
+                    super::notices::add(Notice::new(
+                        Code::Semantics,
+                        format!("'{item}' names no table in FROM, and is read as *."),
+                    ));
                 }
                 for scope in target {
                     for (index, (name, typed)) in scope.wildcard_columns(item) {
@@ -219,7 +223,7 @@ fn check_alias(alias: &ast::Ident, rules: DialectRules) -> Result<(), Error> {
     }
     let message = format!("'{alias}' is not an operator here: write IS [NOT] NULL, or quote the alias");
     if rules.notes_conventions {
-        super::notices::add(format!("{message}."));
+        super::notices::add(Notice::new(Code::Semantics, format!("{message}.")));
     } else if rules.is_strict {
         return Err(Error::at(alias.span.start, message));
     }

@@ -6,6 +6,7 @@ use super::corrections::Corrections;
 use super::edition::{EDITION_SETTINGS, Edition, RULES_SETTING, needs_newer_rules};
 use super::ksql_defaults::{FORMATS, KEY_FORMAT_SETTING, TOPIC_PREFIX_SETTING, VALUE_FORMAT_SETTING, WRAP_SETTING};
 use super::rule_table::{BareDecimal, RuleTable, TableVariant};
+use crate::notice::{Code, Notice};
 use crate::sql::{self, Error, StatementKind, TypeName};
 use leat_values::SqlState;
 use leat_values::decimal::{DIGITS_MAX, cap_precision};
@@ -420,7 +421,7 @@ pub(super) fn check(name: &str, value: Option<&str>, at: Location) -> Result<(St
     let name = name.to_lowercase();
     let name = name.strip_prefix("ksql.streams.").unwrap_or(&name).to_owned();
     if FLINK_RUNTIME_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-        super::notices::add(format!("Flink's setting '{name}' has no effect."));
+        super::notices::add(Notice::new(Code::NoEffect, format!("Flink's setting '{name}' has no effect.")));
         return Ok((name, None));
     }
     let Some(values) = allowed_values(&name) else {

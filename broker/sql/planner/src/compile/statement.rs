@@ -8,6 +8,7 @@ use super::schemas::{self, FormatOptions};
 use super::session::{self, Session};
 use super::source::{Options, define};
 use super::{Action, Compiled, bind, legacy, logical};
+use crate::notice::{Code, Notice};
 use crate::sql::{CreateAs, Error, Identifier, ObjectKind, Query, Statement, StatementKind};
 use leat_plan::{Conventions, Emit, Encoding, Field, Format, KeyWindow, KeyWindowKind, Output, ProtobufNulls};
 use leat_values::SqlState;
@@ -159,7 +160,7 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
             for column in columns {
                 scope.column(column)?;
             }
-            notices.push("CREATE INDEX has no effect: only primary keys are indexed.".to_owned());
+            notices.push(Notice::new(Code::NoEffect, "CREATE INDEX has no effect: only primary keys are indexed."));
             Action::IgnoreIndex
         }
         StatementKind::DropType { name, if_exists } => {
@@ -328,7 +329,7 @@ pub(super) fn configure_output(
     (key, value): (&[Field], &[Field]),
     window: Option<ResultWindow>,
     session: &Session,
-    notices: &mut Vec<String>,
+    notices: &mut Vec<Notice>,
 ) -> Result<Option<i16>, Error> {
     let options = Options(&create.settings);
     let dialect = if options.find("connector").is_some() { Dialect::Flink } else { Dialect::Ksql };
@@ -392,7 +393,7 @@ fn set_formats(
     has_binary_window: bool,
     is_flink: bool,
     session: &Session,
-) -> Result<Option<String>, Error> {
+) -> Result<Option<Notice>, Error> {
     let has_schema = |format: &Format| format.schema_format().is_some();
     let mut key = Some(source.key_format).filter(|it| has_binary_window && has_schema(it)).unwrap_or(output.key_format);
     if !is_flink && session.corrections().has_schema_formats {

@@ -5,6 +5,7 @@ use super::coerce::{coerce_narrowing, padded_common_type, precision_and_scale};
 use super::rule_table::BareDecimal;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, TypeName};
 use leat_values::decimal::{DIGITS_MAX, Decimal, WIDE_SCALE};
 use leat_values::expr::function::{CANONICAL, ORDINAL};
@@ -14,8 +15,10 @@ use sqlparser::tokenizer::Location;
 
 pub(super) const WIDE_DECIMAL: Type = Type::Decimal(DIGITS_MAX, WIDE_SCALE);
 
-pub(super) const ROUNDED_NUMERIC: &str =
-    "A cast of text or a DOUBLE to NUMERIC rounds to 19 places: DECIMAL(p, s) chooses the places.";
+pub(super) const ROUNDED_NUMERIC: Notice = Notice::constant(
+    Code::InexactValue,
+    "A cast of text or a DOUBLE to NUMERIC rounds to 19 places: DECIMAL(p, s) chooses the places.",
+);
 
 /// The functions that compare their arguments, or the elements of those.
 const COMPARING_FUNCTIONS: [&str; 13] = [

@@ -111,7 +111,10 @@ fn flink_example_compiles_to_expected_plan() {
     use ResultPosition::{Key, Value};
     assert_eq!(positions, [Key(1), Key(2), Key(0), Value(0), Value(1)]);
     let notices = script(ORDERS).unwrap().pop().unwrap().notices;
-    assert_eq!(notices, ["Options that have no effect here: properties.bootstrap.servers, properties.group.id."]);
+    assert_eq!(
+        Vec::from_iter(notices.iter().map(ToString::to_string)),
+        ["Options that have no effect here: properties.bootstrap.servers, properties.group.id."]
+    );
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! A stored row gets null for a new column. That is consistent if nothing retracts the row, or if its
 //! retraction comes from an earlier node's state, which has got the same null.
 
+use crate::notice::{Code, Notice};
 use leat_plan::graph::{Graph, Mapping, Migration, Node, NodeId, NodeKind, NodeMigration};
 use leat_values::expr::Expr;
 
@@ -150,7 +151,7 @@ fn null_columns(node: &Node, migration: &NodeMigration, nulls: &[Vec<bool>]) -> 
 }
 
 /// What the results of `new` lack, because its state has not seen everything.
-pub fn migration_notices(new: &Graph, migration: &Migration) -> Vec<String> {
+pub fn migration_notices(new: &Graph, migration: &Migration) -> Vec<Notice> {
     let (mut adds_calls, mut names) = (false, Vec::new());
     for (node, migration) in new.nodes.iter().zip(&migration.nodes) {
         adds_calls |= migration.calls.added().next().is_some();
@@ -167,5 +168,12 @@ pub fn migration_notices(new: &Graph, migration: &Migration) -> Vec<String> {
         names.join(", ")
     );
     let notices = [adds_calls.then_some(calls), (!names.is_empty()).then_some(columns.as_str())].into_iter().flatten();
-    notices.map(|notice| format!("{notice} START FROM EARLIEST would read the sources again instead.")).collect()
+    notices
+        .map(|notice| {
+            Notice::new(
+                Code::ExistingData,
+                format!("{notice} START FROM EARLIEST would read the sources again instead."),
+            )
+        })
+        .collect()
 }

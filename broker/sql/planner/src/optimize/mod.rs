@@ -36,6 +36,7 @@ mod temporal_filters;
 #[cfg(test)]
 mod tests;
 
+use crate::notice::Notice;
 use leat_plan::graph::{Graph, JoinMode, NODES_MAX, NodeKind};
 
 pub(crate) use self::canonical::with_canonical_keys;
@@ -69,10 +70,10 @@ pub(crate) struct Options<'a> {
 }
 
 /// Like [`optimize`], but also plans the joins. Returns notices about them.
-pub(crate) fn optimize_with(graph: Graph, options: &Options<'_>) -> Result<(Graph, Vec<String>), Error> {
+pub(crate) fn optimize_with(graph: Graph, options: &Options<'_>) -> Result<(Graph, Vec<Notice>), Error> {
     let (written, Options { is_strict, is_batch, .. }) =
         (recursion::extract_terms(order::sorted(graph), options)?, *options);
-    let finish = |graph: Graph, join_order: String| -> Result<(Graph, Vec<String>), Error> {
+    let finish = |graph: Graph, join_order: String| -> Result<(Graph, Vec<Notice>), Error> {
         let notices = joins::notices(&graph, options.statistics);
         let graph = simplify(graph, is_strict)?;
         let deferred = if options.fails_on_rejection { key_errors::defer(&graph) } else { None };

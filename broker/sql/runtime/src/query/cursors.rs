@@ -13,6 +13,7 @@ use leat_metadata::Topic;
 use leat_operators::ScanInput;
 use leat_plan::StartPosition;
 use leat_plan::graph::ScanRange;
+use leat_planner::notice::{Code, Notice};
 use leat_storage::GroupId;
 use prost::Message as _;
 
@@ -91,7 +92,7 @@ impl Cursor {
     }
 
     /// Returns a notice once an outage has lasted.
-    fn on_error(&mut self, error: Error) -> Result<Option<String>, Error> {
+    fn on_error(&mut self, error: Error) -> Result<Option<Notice>, Error> {
         let (now, name) = (Instant::now(), self.name());
         let outage = self.outage.get_or_insert(Outage { since: now, retry_at: now, is_reported: false });
         (outage.retry_at, self.watched) = (now + RETRY_BACKOFF, None);
@@ -99,7 +100,7 @@ impl Cursor {
             return Err(cannot_read(&self.topic, self.group, error));
         }
         let is_due = now - outage.since > START_TIMEOUT && !std::mem::replace(&mut outage.is_reported, true);
-        Ok(is_due.then(|| format!("The query waits for {name}: {error}.")))
+        Ok(is_due.then(|| Notice::new(Code::IncompleteResult, format!("The query waits for {name}: {error}."))))
     }
 }
 
@@ -125,7 +126,7 @@ pub struct Cursors<'a> {
     prefetcher: Prefetcher,
     has_read: bool,
     last_entry_at: Instant,
-    notices: Vec<String>,
+    notices: Vec<Notice>,
 }
 
 impl<'a> Cursors<'a> {
@@ -261,11 +262,14 @@ impl<'a> Cursors<'a> {
             }
         };
         if cursor.outage.take().is_some_and(|outage| outage.is_reported) {
-            self.notices.push(format!("The query continues with {}.", cursor.name()));
+            self.notices.push(Notice::new(Code::Detail, format!("The query continues with {}.", cursor.name())));
         }
         if deleted_offsets > 0 {
             let (first, last, name) = (cursor.next.offset, cursor.next.offset + deleted_offsets - 1, cursor.name());
-            self.notices.push(format!("Offsets {first} to {last} of {name} were deleted before the query read them."));
+            self.notices.push(Notice::new(
+                Code::IncompleteResult,
+                format!("Offsets {first} to {last} of {name} were deleted before the query read them."),
+            ));
         }
         let tail = tail.filter(|_| !next.is_done());
         (cursor.watched, cursor.caught_up_at) = (tail.map(|tail| (node, tail)), tail.map(|_| now));
@@ -279,7 +283,7 @@ impl<'a> Cursors<'a> {
     }
 
     /// Learns which partitions have new entries, without waiting. Returns the notices for the client.
-    pub fn poll(&mut self) -> Vec<String> {
+    pub fn poll(&mut self) -> Vec<Notice> {
         self.start_watches();
         while let Some(Some(outcome)) = self.watches.next().now_or_never() {
             self.on_watch(outcome);

@@ -8,6 +8,7 @@ use leat_metadata::acl::Operation;
 use leat_metadata::record::ConnectionDropped;
 use leat_metadata::{Connection, Connector, ConnectorState, ErrorKind, Image, Kind, SealedOptions};
 use leat_planner::compile::ConnectorKind;
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Setting};
 use leat_protocol::Uuid;
 use leat_sql_runtime::{Catalog, Pipelines, connectors};
@@ -82,12 +83,22 @@ pub(super) async fn alter(
     if let Some(user) = user
         && let Some(error) = super::table::check(pipelines, user).await
     {
-        let warning = format!("Warning: connection {name} is stored, but {} cannot use it now: {error}.", user.name);
+        let warning = Notice::warning(
+            Code::ConnectorState,
+            format!("connection {name} is stored, but {} cannot use it now: {error}.", user.name),
+        );
         out.send_notices(vec![warning]).await?;
     }
     let failed = users(&image, &old).filter(|it| it.state() == ConnectorState::Failed);
     out.send_notices(
-        failed.map(|it| format!("Connector {0} has failed: RESUME {0} starts it again.", it.name)).collect(),
+        failed
+            .map(|it| {
+                Notice::new(
+                    Code::ConnectorState,
+                    format!("Connector {0} has failed: RESUME {0} starts it again.", it.name),
+                )
+            })
+            .collect(),
     )
     .await?;
     out.send(Event::Done(format!("Connection {name} is altered."))).await
@@ -181,7 +192,7 @@ async fn store(pipelines: &Pipelines, connection: Connection, out: &EventSender)
 }
 
 /// Fails for an invalid address, and warns of the first host that is not allowed or cannot be resolved.
-async fn check_address(pipelines: &Pipelines, connection: &Connection) -> Result<Option<String>, ScriptError> {
+async fn check_address(pipelines: &Pipelines, connection: &Connection) -> Result<Option<Notice>, ScriptError> {
     // Secrets whose key is lost can be set again one at a time.
     let Ok(options) = connectors::unseal(pipelines, &connection.options).await else { return Ok(None) };
     let scrub = |error: Error| connectors::scrub(&options, &error.to_string());
@@ -191,7 +202,10 @@ async fn check_address(pipelines: &Pipelines, connection: &Connection) -> Result
     let dialer = Dialer::new(&pipelines.server.config());
     for (host, port) in driver.addresses(&options).map_err(|error| invalid(scrub(error)))? {
         if let Err(error) = dialer.check(&host, port).await {
-            return Ok(Some(format!("Warning: connection {}: {}.", connection.name, scrub(error))));
+            return Ok(Some(Notice::warning(
+                Code::ConnectorState,
+                format!("connection {}: {}.", connection.name, scrub(error)),
+            )));
         }
     }
     Ok(None)

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use leat_metadata::{Connector, ConnectorChange, ConnectorState, ErrorKind};
 use leat_planner::compile::ConnectorKind;
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::Identifier;
 use leat_sql_runtime::connectors::status::{self, Description, State};
 use leat_sql_runtime::{Pipelines, connectors};
@@ -28,13 +29,19 @@ pub(crate) async fn pause(pipelines: &Pipelines, name: &str, out: &EventSender) 
     wait_until(pipelines, &connector, EFFECT_TIMEOUT, |it| it.report.is_paused || it.broker.is_none()).await;
     if has_slot(&connector) {
         out.send(Event::Notice(match continues {
-            true => format!(
-                "The other tables of its connection continue, so {name} takes a new snapshot when it is resumed."
+            true => Notice::new(
+                Code::ConnectorState,
+                format!(
+                    "The other tables of its connection continue, so {name} takes a new snapshot when it is resumed."
+                ),
             ),
-            false => format!(
-                "The replication slot leat_{} retains WAL until {name} is resumed or dropped. That can \
+            false => Notice::new(
+                Code::ConnectorState,
+                format!(
+                    "The replication slot leat_{} retains WAL until {name} is resumed or dropped. That can \
                  fill PostgreSQL's disk: limit it with max_slot_wal_keep_size.",
-                connector.task_id().simple()
+                    connector.task_id().simple()
+                ),
             ),
         }))
         .await?;
@@ -78,7 +85,8 @@ pub(super) async fn report_start(
     };
     warnings.retain(|warning| !description.report.warnings.contains(warning));
     let warnings = warnings.iter().chain(&description.report.warnings).map(|text| notices::warning(name, text));
-    let state = notices::predicate(&description).map(|predicate| format!("Connector {name} {predicate}."));
+    let state = notices::predicate(&description)
+        .map(|predicate| Notice::new(Code::ConnectorState, format!("Connector {name} {predicate}.")));
     out.send_notices(warnings.chain(state).collect()).await?;
     Ok(Some(description.state))
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use leat_metadata::{Connector, ConnectorState};
 use leat_planner::compile::Action;
+use leat_planner::notice::{Code, Notice};
 use leat_protocol::Uuid;
 use leat_sql_catalog::Lineage;
 use leat_sql_runtime::connectors::status::{self, Description, State};
@@ -14,7 +15,8 @@ use leat_storage::GroupId;
 
 use super::{is_source, written_by};
 
-const HIDDEN_NOTICE: &str = "A connector upstream has rejected rows, or does not run: ask its owner.";
+const HIDDEN_NOTICE: Notice =
+    Notice::constant(Code::IncompleteResult, "A connector upstream has rejected rows, or does not run: ask its owner.");
 
 /// How long a query waits for the leader of a topic of rejected rows.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,7 +39,7 @@ pub(crate) async fn source_notices(
     visible: &Catalog,
     topics: &[Uuid],
     is_lookup: bool,
-) -> Vec<String> {
+) -> Vec<Notice> {
     let (sources, mut notices) = (sources_of(pipelines, topics), Vec::new());
     if sources.is_empty() {
         return notices;
@@ -47,8 +49,10 @@ pub(crate) async fn source_notices(
     for source in all.iter().filter(|it| sources.iter().any(|source| source.id == it.connector.id)) {
         let name = &source.connector.name;
         notices.extend(predicate(source).map(|predicate| match visible.has_connector(name) {
-            true => format!("Results may be missing: connector {name} {predicate}."),
-            false => HIDDEN_NOTICE.to_owned(),
+            true => {
+                Notice::new(Code::IncompleteResult, format!("Results may be missing: connector {name} {predicate}."))
+            }
+            false => HIDDEN_NOTICE,
         }));
     }
     notices.dedup();
@@ -63,36 +67,45 @@ pub(crate) async fn has_rejected(pipelines: &Pipelines, connector: &Connector) -
 }
 
 /// For the sources of `topics` that have ever rejected a row.
-pub(crate) async fn rejection_notices(pipelines: &Pipelines, visible: &Catalog, topics: &[Uuid]) -> Vec<String> {
+pub(crate) async fn rejection_notices(pipelines: &Pipelines, visible: &Catalog, topics: &[Uuid]) -> Vec<Notice> {
     let notices = sources_of(pipelines, topics).into_iter().map(|source| async move {
         let name = &source.name;
         match has_rejected(pipelines, &source).await {
             Some(false) => None,
-            _ if !visible.has_connector(name) => Some(HIDDEN_NOTICE.to_owned()),
-            Some(true) => Some(format!(
-                "Connector {name} has rejected rows: see topic {name}-rejected. They are missing unless they were \
+            _ if !visible.has_connector(name) => Some(HIDDEN_NOTICE),
+            Some(true) => Some(Notice::new(
+                Code::RejectedRows,
+                format!(
+                    "Connector {name} has rejected rows: see topic {name}-rejected. They are missing unless they were \
                  corrected since."
+                ),
             )),
-            None => Some(format!("Connector {name} may have rejected rows: topic {name}-rejected is unavailable.")),
+            None => Some(Notice::new(
+                Code::RejectedRows,
+                format!("Connector {name} may have rejected rows: topic {name}-rejected is unavailable."),
+            )),
         }
     });
     join_all(notices).await.into_iter().flatten().collect()
 }
 
 /// For a statement that describes or writes the table of a stopped connector, or that skips connectors.
-pub(crate) fn statement_notice(pipelines: &Pipelines, visible: &Catalog, action: &Action) -> Option<String> {
+pub(crate) fn statement_notice(pipelines: &Pipelines, visible: &Catalog, action: &Action) -> Option<Notice> {
     let image = pipelines.server.image();
     let connector = match action {
         Action::Pause(None) | Action::Resume(None) => {
             image.live_connectors().find(|it| visible.has_connector(&it.name))?;
-            return Some("ALL does not include connectors: pause or resume each by its name.".to_owned());
+            return Some(Notice::new(
+                Code::NoEffect,
+                "ALL does not include connectors: pause or resume each by its name.",
+            ));
         }
         Action::Describe { name, .. } => image.connector(name),
         _ => written_by(&image, action),
     };
     let connector = connector.filter(|it| it.state() != ConnectorState::Running && visible.has_connector(&it.name))?;
     let description = status::describe_local(pipelines).into_iter().find(|it| it.connector.id == connector.id)?;
-    Some(format!("Connector {} {}.", connector.name, predicate(&description)?))
+    Some(Notice::new(Code::ConnectorState, format!("Connector {} {}.", connector.name, predicate(&description)?)))
 }
 
 /// Completes "the connector ..."; `None` if it runs.
@@ -112,6 +125,6 @@ pub(super) fn predicate(description: &Description) -> Option<String> {
     })
 }
 
-pub(super) fn warning(name: &str, text: &str) -> String {
-    format!("Warning: connector {name}: {}.", text.trim_end_matches('.'))
+pub(super) fn warning(name: &str, text: &str) -> Notice {
+    Notice::warning(Code::ConnectorState, format!("connector {name}: {}.", text.trim_end_matches('.')))
 }

@@ -9,6 +9,7 @@ use leat_connector_api::{Column, Context, Dialer, Driver, Error, Reporter, Table
 use leat_metadata::record::StatementStored;
 use leat_metadata::{Connector, ConnectorState, ErrorKind, SealedOptions};
 use leat_planner::compile::{self, Action, ConnectorKind, Definition, TABLE_OPTIONS};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Define, Setting, Statement, StatementKind};
 use leat_protocol::Uuid;
 use leat_sql_catalog::{CatalogError, recompile, types_of};
@@ -84,7 +85,10 @@ async fn replace(
                 return Err(conflict(format!("other columns need a new snapshot: RESUME {name} first")).into());
             }
             resync = connectors::resume_records(server, &connector, true);
-            notices.push(format!("Connector {name} takes a new snapshot, because its columns have changed."));
+            notices.push(Notice::new(
+                Code::ConnectorState,
+                format!("Connector {name} takes a new snapshot, because its columns have changed."),
+            ));
         }
     }
     let (record, readers) = check_definition(pipelines, stored, name, true).await?;

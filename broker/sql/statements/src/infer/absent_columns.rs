@@ -6,6 +6,7 @@ use std::time::Duration;
 use leat_formats::infer::ValueSchema;
 use leat_plan::{ColumnOrigin, Format, Source};
 use leat_planner::compile::{AbsentColumns, Action, Definition, Dialect, absent_columns};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql;
 use leat_sql_runtime::Catalog;
 use leat_values::expr::shorten;
@@ -113,7 +114,7 @@ impl ColumnCheck {
     }
 
     /// A small sample usually has all columns. Only the full one can show that some are absent.
-    async fn run(&self, cx: Context<'_>) -> Option<String> {
+    async fn run(&self, cx: Context<'_>) -> Option<Notice> {
         for bytes in [PARTITION_BYTES_MIN, SAMPLE_BYTES] {
             let schema = sample::schema_of(cx, &self.topic, bytes).await.ok()??;
             let ValueSchema::Objects(fields) = &schema.values else { return None };
@@ -159,7 +160,7 @@ impl ColumnCheck {
     }
 }
 
-fn subject_notice(definition: &Definition, AbsentColumns { subject, paths, fields }: &AbsentColumns) -> String {
+fn subject_notice(definition: &Definition, AbsentColumns { subject, paths, fields }: &AbsentColumns) -> Notice {
     let is_unused = |field: &&str| !definition.columns.iter().any(|column| column.name.eq_ignore_ascii_case(field));
     let absent = paths.iter().enumerate().map(|(index, path)| match &path[..] {
         [name] if index < LISTED_NAMES_MAX => {
@@ -170,7 +171,7 @@ fn subject_notice(definition: &Definition, AbsentColumns { subject, paths, field
     notice(&Vec::from_iter(absent), fields, &format!("every version of subject {subject}"))
 }
 
-fn notice(absent: &[(String, Option<&str>)], fields: &[String], origin: &str) -> String {
+fn notice(absent: &[(String, Option<&str>)], fields: &[String], origin: &str) -> Notice {
     let quote = |name: &str| sql::quote_identifier(&shorten(name));
     let columns = list(absent.iter().map(|(column, similar)| match similar {
         Some(field) => format!("{column} (did you mean {}?)", quote(field)),
@@ -178,10 +179,11 @@ fn notice(absent: &[(String, Option<&str>)], fields: &[String], origin: &str) ->
     }));
     let subject = if absent.len() == 1 { "This column is" } else { "These columns are" };
     let notice = format!("{subject} missing from {origin}, and therefore null: {columns}.");
-    match fields.is_empty() || absent.iter().all(|(_, similar)| similar.is_some()) {
+    let message = match fields.is_empty() || absent.iter().all(|(_, similar)| similar.is_some()) {
         true => notice,
         false => format!("{notice} The records have {}.", list(fields.iter().map(|name| quote(name)))),
-    }
+    };
+    Notice::new(Code::MissingColumns, message)
 }
 
 /// The type within any number of arrays.

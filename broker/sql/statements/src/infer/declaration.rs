@@ -4,6 +4,7 @@ use leat_formats::infer::ValueSchema;
 use leat_metadata::ErrorKind;
 use leat_plan::{ColumnOrigin, Format};
 use leat_planner::compile::{Action, Definition, Dialect, RecordTypes, SourceKind};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, COLUMNS_MAX, Define, Statement, StatementKind};
 use leat_sql_runtime::Catalog;
 use leat_values::logical::LogicalType;
@@ -33,7 +34,7 @@ const DIALECT_HINT: &str = " Its dialect is ksqlDB's, in which a continuous GROU
 pub(super) struct Declaration {
     pub(super) statement: Statement,
     /// Says that some fields have no column.
-    pub(super) notice: Option<String>,
+    pub(super) notice: Option<Notice>,
 }
 
 impl Declaration {
@@ -88,13 +89,16 @@ impl Declaration {
         let event_time = first_of(Type::Timestamp).or_else(|| first_of(Type::Date)).filter(|_| finds_event_time);
         options.extend(event_time.map(|(name, _)| ("timestamp", name.as_str())));
         let notice = omitted.first().map(|(name, _)| {
-            format!(
-                "The records of topic {} have {} fields, and only the {} before '{}' are columns. To read others, \
+            Notice::new(
+                Code::InferredColumns,
+                format!(
+                    "The records of topic {} have {} fields, and only the {} before '{}' are columns. To read others, \
                  declare them with CREATE STREAM.",
-                source.topic,
-                fields.len(),
-                declared.len(),
-                leat_values::expr::shorten(name),
+                    source.topic,
+                    fields.len(),
+                    declared.len(),
+                    leat_values::expr::shorten(name),
+                ),
             )
         });
         if declared.is_empty() {
@@ -206,6 +210,9 @@ pub(crate) async fn add_columns(
             }
         },
     };
-    let notice = format!("{name} has no columns: {reason}. List them in parentheses after the name.");
+    let notice = Notice::new(
+        Code::InferredColumns,
+        format!("{name} has no columns: {reason}. List them in parentheses after the name."),
+    );
     cx.out.send(Event::Notice(notice)).await.map(|()| None)
 }

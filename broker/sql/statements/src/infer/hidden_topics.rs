@@ -2,6 +2,7 @@
 //! name may mean the topic.
 
 use leat_planner::compile::{Action, Definition};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::Statement;
 use leat_sql_runtime::Catalog;
 
@@ -25,7 +26,7 @@ pub(crate) async fn report(
     {
         definitions.push((&definition.name, definition));
     }
-    let mut notices: Vec<String> =
+    let mut notices: Vec<Notice> =
         definitions.into_iter().filter_map(|(name, definition)| notice(cx, catalog, name, definition)).collect();
     notices.sort_unstable();
     notices.dedup();
@@ -36,7 +37,7 @@ pub(crate) async fn report(
 }
 
 /// `name` is the name of the definition as the statement writes it.
-fn notice(cx: Context<'_>, catalog: &Catalog, name: &str, definition: &Definition) -> Option<String> {
+fn notice(cx: Context<'_>, catalog: &Catalog, name: &str, definition: &Definition) -> Option<Notice> {
     let image = cx.server().image();
     // A search of all topics, ignoring case, would slow down every lookup by key.
     let spellings = [name, &definition.name, &name.to_lowercase(), &name.to_uppercase()];
@@ -56,5 +57,5 @@ fn notice(cx: Context<'_>, catalog: &Catalog, name: &str, definition: &Definitio
         None => format!("topic {}", definition.topic),
     };
     let (kind, name) = (kind_name(definition), &definition.name);
-    Some(format!("{kind} {name} hides topic {topic}: its rows come from {rows}."))
+    Some(Notice::new(Code::NameResolution, format!("{kind} {name} hides topic {topic}: its rows come from {rows}.")))
 }

@@ -9,6 +9,7 @@ use leat_metadata::{ErrorKind, QUALIFIED_NAMES_LEVEL};
 use leat_planner::compile::{
     ALIAS_PREFIX, Action, Aliases, Definition, FUNCTION_PREFIX, TYPE_ORIGIN_SETTING, TypeOrigin,
 };
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Identifier, Statement, StatementKind};
 use leat_sql_catalog::names::needs_qualified_name;
 use leat_sql_catalog::{CatalogError, INFERRED_SETTING, PRIVATE_QUALIFIER};
@@ -36,7 +37,7 @@ struct InferredStream {
     definition: Definition,
     extent: Extent,
     /// What the client has to know about the columns.
-    notices: Vec<String>,
+    notices: Vec<Notice>,
 }
 
 impl UndeclaredTopics {
@@ -126,8 +127,11 @@ impl UndeclaredTopics {
         };
         if let Some(origin) = stream.origin() {
             let topic = &stream.definition.topic;
-            out.send(Event::Notice(format!("Topic {topic} is not declared. Its columns are inferred from {origin}.")))
-                .await?;
+            out.send(Event::Notice(Notice::new(
+                Code::Detail,
+                format!("Topic {topic} is not declared. Its columns are inferred from {origin}."),
+            )))
+            .await?;
         }
         let shows_text = matches!(action, Action::ShowCreate(_));
         if shows_text {
@@ -170,8 +174,12 @@ impl InferredStream {
             return Err(Failure::new(ErrorKind::Invalid, message).into());
         };
         let is_empty = schema.values == ValueSchema::Empty;
-        let empty_notice =
-            || format!("Topic {topic} has no records to infer columns from, so its only column is '{VALUE_COLUMN}'.");
+        let empty_notice = || {
+            Notice::new(
+                Code::InferredColumns,
+                format!("Topic {topic} has no records to infer columns from, so its only column is '{VALUE_COLUMN}'."),
+            )
+        };
         notices.extend(notice.or_else(|| is_empty.then(empty_notice)));
         let origin = if schema.profile.has_declared_types() { TypeOrigin::Header } else { TypeOrigin::Statement };
         Ok(Some(InferredStream {

@@ -2,6 +2,7 @@
 //! remains a guess.
 
 use leat_formats::infer::{COLUMNS_HEADER, COLUMNS_HEADER_BYTES_MAX, ValueProfile, ValueSchema};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Statement, StatementKind, has_word};
 use leat_values::expr::shorten;
 
@@ -78,13 +79,16 @@ impl Usage {
     }
 
     /// Says where the types that headers declare do not hold for all records.
-    fn header_notices(&self, topic: &str, profile: &ValueProfile) -> Vec<String> {
+    fn header_notices(&self, topic: &str, profile: &ValueProfile) -> Vec<Notice> {
         let (mut conflicts, mut notices) = (profile.conflicts(), Vec::new());
         if profile.has_oversized_header {
-            notices.push(format!(
-                "A {COLUMNS_HEADER} header in topic {topic} exceeds the limit of {} KiB, so its types are ignored. \
+            notices.push(Notice::new(
+                Code::InferredColumns,
+                format!(
+                    "A {COLUMNS_HEADER} header in topic {topic} exceeds the limit of {} KiB, so its types are ignored. \
                  CREATE STREAM can declare them.",
-                COLUMNS_HEADER_BYTES_MAX >> 10
+                    COLUMNS_HEADER_BYTES_MAX >> 10
+                ),
             ));
         }
         if let Usage::Query { text, has_wildcard: false } = self {
@@ -94,17 +98,20 @@ impl Usage {
             let columns = conflicts.iter().map(|(name, declared)| {
                 format!("{} {}", sql::quote_identifier(&shorten(name)), shorten(&declared.to_string()))
             });
-            notices.push(format!(
-                "Only some records of topic {topic} were written with these types: {}. The others may have another \
+            notices.push(Notice::new(
+                Code::InferredColumns,
+                format!(
+                    "Only some records of topic {topic} were written with these types: {}. The others may have another \
                  encoding, unit or precision, and are not converted. DESCRIBE shows how all are read. Load the files \
                  again with `leat load --replace`, or into separate topics.",
-                list(columns)
+                    list(columns)
+                ),
             ));
         }
         notices
     }
 
-    fn notices(&self, topic: &str, schema: &Schema) -> Vec<String> {
+    fn notices(&self, topic: &str, schema: &Schema) -> Vec<Notice> {
         let (extent, expands) = (schema.extent, self.expands_unknown_fields(schema));
         let mut notices = self.header_notices(topic, &schema.profile);
         // Only later records can contradict a whole topic.
@@ -116,10 +123,13 @@ impl Usage {
             untyped.retain(|field| expands || has_word(text, field));
         }
         if !untyped.is_empty() {
-            notices.push(format!(
-                "These fields have no value in {extent} of topic {topic}, so their values are read as STRING: {}. \
+            notices.push(Notice::new(
+                Code::InferredColumns,
+                format!(
+                    "These fields have no value in {extent} of topic {topic}, so their values are read as STRING: {}. \
                  CREATE STREAM can declare another type.",
-                list(untyped.iter().map(|field| sql::quote_identifier(&shorten(field))))
+                    list(untyped.iter().map(|field| sql::quote_identifier(&shorten(field))))
+                ),
             ));
         }
         let may_lack_fields = match self {
@@ -127,9 +137,12 @@ impl Usage {
             _ => expands && schema.profile.has_varying_fields(),
         };
         if may_lack_fields {
-            notices.push(format!(
-                "The columns of topic {topic} are the fields in {extent}, and other records may have more. \
+            notices.push(Notice::new(
+                Code::InferredColumns,
+                format!(
+                    "The columns of topic {topic} are the fields in {extent}, and other records may have more. \
                  CREATE STREAM can declare them."
+                ),
             ));
         }
         notices
@@ -139,7 +152,7 @@ impl Usage {
 /// A schema, with the notices that a statement has to send if it uses it.
 pub(super) struct InferredSchema {
     pub(super) schema: Schema,
-    pub(super) notices: Vec<String>,
+    pub(super) notices: Vec<Notice>,
 }
 
 /// Whether a `*` stands for columns, unlike that of a product or of `COUNT(*)`.

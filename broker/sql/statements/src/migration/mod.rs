@@ -16,6 +16,7 @@ use leat_node::clock::now_ms;
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::NodeKind;
 use leat_planner::compile::Action;
+use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::{AuthContext, authorize_statement};
 use leat_sql_runtime::{CatalogEntry, PipelineState, Pipelines, has_fault};
 
@@ -70,14 +71,14 @@ pub(super) async fn run(
     stored: &StoredStatement<'_>,
     (old, plan): (&CatalogEntry, &PhysicalPlan),
     added_partitions: Option<PartitionsAdded>,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<Notice>, Failure> {
     check(pipelines, stored, old, plan).await?;
     let delay = boxed(replace(pipelines, caller, stored, (old, plan), added_partitions)).await?;
     if !old.statement.paused {
-        return Ok(delay);
+        return Ok(delay.map(|delay| Notice::new(Code::PipelineState, delay)));
     }
     let resumed = format!("To migrate its state, {} has processed the records that were waiting.", old.statement.name);
-    Ok(Some(Vec::from_iter(std::iter::once(resumed).chain(delay)).join(" ")))
+    Ok(Some(Notice::new(Code::PipelineState, Vec::from_iter(std::iter::once(resumed).chain(delay)).join(" "))))
 }
 
 async fn replace(

@@ -6,6 +6,7 @@ use leat_metadata::acl::Operation;
 use leat_metadata::record::PartitionsAdded;
 use leat_plan::graph::{Graph, NodeKind, SinkKey};
 use leat_plan::{PhysicalPlan, Placement, Source, TombstonePolicy};
+use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::AuthContext;
 use leat_sql_runtime::{CatalogEntry, Pipelines};
 use leat_values::expr::Expr;
@@ -21,7 +22,7 @@ pub(crate) fn added_partitions(
     stored: &StoredStatement<'_>,
     old: Option<&CatalogEntry>,
     new: &CreateAs,
-    notices: &mut Vec<String>,
+    notices: &mut Vec<Notice>,
 ) -> Option<PartitionsAdded> {
     let (server, image, config) = (&pipelines.server, pipelines.server.image(), pipelines.server.config());
     let topic = image.topic(&new.plan.output().topic)?;
@@ -43,8 +44,12 @@ pub(crate) fn added_partitions(
         }
         Admin::new(server).plan_output_partitions(topic, count).map_err(|error| error.to_string())
     };
-    let notice =
-        |reason| format!("Warning: partitions={count} is ignored, and topic {name} keeps {current}: {reason}.");
+    let notice = |reason| {
+        Notice::warning(
+            Code::NoEffect,
+            format!("partitions={count} is ignored, and topic {name} keeps {current}: {reason}."),
+        )
+    };
     plan().map_err(|reason| notices.push(notice(reason))).ok()
 }
 

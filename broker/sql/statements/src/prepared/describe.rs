@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use leat_metadata::Image;
 use leat_planner::compile::{Action, ResultType};
+use leat_planner::notice::Notice;
 use leat_planner::sql::{self, Binding, Parameters, StatementKind};
 use leat_values::SqlState;
 use leat_values::logical::LogicalType;
@@ -24,7 +25,7 @@ pub(super) struct RecentPlan {
     image: Arc<Image>,
     compiled_at: Instant,
     pub(super) plan: PreparedStatement,
-    pub(super) notices: Vec<String>,
+    pub(super) notices: Vec<Notice>,
 }
 
 impl RecentPlan {

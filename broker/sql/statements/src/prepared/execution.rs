@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use leat_metadata::ErrorKind;
 use leat_planner::compile::{DIALECT_SETTING, Dialect};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::StatementKind;
 use leat_values::value::Value;
 use tokio::task::JoinHandle;
@@ -23,7 +24,7 @@ pub enum Output {
     Started,
     Row(Vec<Value>),
     /// Something that the user should know about the result.
-    Notice(String),
+    Notice(Notice),
     /// A routine message, which only the shell shows by default.
     Info(String),
     /// Rows for [`Connection::commit`].
@@ -120,7 +121,7 @@ impl Execution {
                 Some(Output::Row(row))
             }
             Event::Row(row) => Some(match &self.further_columns {
-                Some(columns) => Output::Notice(rows::to_notice(columns, &row)),
+                Some(columns) => Output::Notice(Notice::new(Code::Detail, rows::to_notice(columns, &row))),
                 None => Output::Row(rows::from_json(&self.columns, &row)),
             }),
             Event::Columns(columns) => {
@@ -134,9 +135,11 @@ impl Execution {
             }
             Event::Changelog if has_op => None,
             Event::Changelog | Event::Retract(_) => return Err(Failure::stale_plan()),
-            Event::Notice(text) => Some(Output::Notice(text)),
+            Event::Notice(notice) => Some(Output::Notice(notice)),
             // In PostgreSQL, this statement would run only once.
-            Event::Done(text) if matches!(syntax, StatementKind::InsertSelect { .. }) => Some(Output::Notice(text)),
+            Event::Done(text) if matches!(syntax, StatementKind::InsertSelect { .. }) => {
+                Some(Output::Notice(Notice::new(Code::Semantics, text)))
+            }
             Event::Done(text) => Some(Output::Info(text)),
             Event::Writes(writes) => Some(Output::Writes(writes)),
             Event::Parameter { name, value, is_local } => Some(Output::Parameter { name, value, is_local }),

@@ -16,6 +16,7 @@ use leat_config::{Config, Overrides};
 use leat_metadata::Image;
 use leat_metadata::quota::QuotaType;
 use leat_planner::compile::{self, Action, ClientInfo, Compiled};
+use leat_planner::notice::Notice;
 use leat_protocol::Uuid;
 use leat_sql_catalog::{Lineage, audit_entry};
 use leat_sql_runtime::account::Account;
@@ -145,7 +146,7 @@ struct Plan {
     audit: (&'static str, Vec<String>),
     columns: Columns,
     settings: Overrides,
-    notices: Vec<String>,
+    notices: Vec<Notice>,
     account: Arc<Account>,
     wait: Duration,
     /// With `wait`: the topics that the pipelines upstream read, and their numbers of partitions.
@@ -158,7 +159,7 @@ struct Status {
     /// The sum of the inputs' end offsets before the wait.
     input_end: i64,
     at: Instant,
-    notices: Vec<String>,
+    notices: Vec<Notice>,
 }
 
 impl Plan {
@@ -224,7 +225,7 @@ impl Plan {
         Some(notices.chain([Output::Started]).chain(rows.into_iter().map(Output::Row)).collect())
     }
 
-    async fn wait_for_upstream(&self, connection: &Connection) -> Option<Vec<String>> {
+    async fn wait_for_upstream(&self, connection: &Connection) -> Option<Vec<Notice>> {
         let (pipelines, pull, (out, events)) = (&*connection.0.pipelines, &self.lookup.pull, connection.channel());
         let (action, topics) = (Action::Pull(Box::new(pull.clone())), std::slice::from_ref(&pull.table.topic));
         let catalog = connection.authorizer().filter_catalog(pipelines.catalog(&pipelines.server.image()));
@@ -236,7 +237,7 @@ impl Plan {
 }
 
 /// `None` if there is another event, which a cached plan would not repeat.
-fn received_notices(mut events: mpsc::Receiver<Event>) -> Option<Vec<String>> {
+fn received_notices(mut events: mpsc::Receiver<Event>) -> Option<Vec<Notice>> {
     let events = std::iter::from_fn(|| events.try_recv().ok());
-    events.map(|event| if let Event::Notice(text) = event { Some(text) } else { None }).collect()
+    events.map(|event| if let Event::Notice(notice) = event { Some(notice) } else { None }).collect()
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use leat_formats::Decoder;
 use leat_planner::compile::Pull;
+use leat_planner::notice::Notice;
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::account::Account;
 use leat_sql_runtime::query::{KeyColumns, KeyRange, KeyedRecord, LookupResult, look_up};
@@ -71,7 +72,7 @@ impl Lookup {
         pipelines: &Pipelines,
         account: &Arc<Account>,
         range: &KeyRange,
-    ) -> Option<(Vec<Vec<Value>>, Option<String>)> {
+    ) -> Option<(Vec<Vec<Value>>, Option<Notice>)> {
         if self.has_null_key() {
             return Some((Vec::new(), None));
         }
@@ -85,7 +86,7 @@ impl Lookup {
         if rows.is_none() {
             self.decoder = Decoder::new(&self.pull.source(), &pipelines.schemas).ok()?;
         }
-        Some((rows?, ends_at_open_transaction.then(|| OPEN_TRANSACTION_NOTICE.to_owned())))
+        Some((rows?, ends_at_open_transaction.then_some(OPEN_TRANSACTION_NOTICE)))
     }
 
     fn evaluate(&mut self, mut records: Vec<(i32, KeyedRecord)>) -> Option<Vec<Vec<Value>>> {

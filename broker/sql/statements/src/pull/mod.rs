@@ -45,7 +45,7 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
     let mut worker = Worker::new(cx, first_rows, results);
     let mut notice = Some(OPEN_TRANSACTION_NOTICE);
     let mut report_open_transaction = async |scan: &TableScan<'_>| {
-        out.send_notices(Vec::from_iter(notice.take_if(|_| scan.ends_at_open_transaction()).map(str::to_owned))).await
+        out.send_notices(Vec::from_iter(notice.take_if(|_| scan.ends_at_open_transaction()))).await
     };
     'listed: {
         let Some(ranges) = listed_ranges(pipelines, pull, columns.as_ref()) else { break 'listed };

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use leat_formats::Warning;
 use leat_operators::side_header;
 use leat_operators::stage::Emission;
+use leat_planner::notice::{Code, Notice};
 
 use crate::rejections::Rejections;
 use crate::upstream::HISTORY_HINT;
@@ -45,8 +46,8 @@ fn duration_above(ms: i64) -> (u64, &'static str) {
     (ms / unit_ms + 1, unit)
 }
 
-fn warning_notices(warnings: &[Warning]) -> Vec<String> {
-    Warning::texts(warnings).iter().map(|text| format!("Warning: {text}")).collect()
+fn warning_notices(warnings: &[Warning]) -> Vec<Notice> {
+    Warning::texts(warnings).iter().map(|text| Notice::warning(Code::InexactValue, text)).collect()
 }
 
 impl DroppedRows {
@@ -55,14 +56,16 @@ impl DroppedRows {
     }
 
     /// Counts a late row. Returns a notice about it if it is the first.
-    pub(super) fn add_late(&mut self, emission: &Emission) -> Option<String> {
+    pub(super) fn add_late(&mut self, emission: &Emission) -> Option<Notice> {
         self.late_count += 1;
         self.late_ms_max = self.late_ms_max.max(late_ms(emission).unwrap_or(0));
-        (self.late_count == 1).then(|| format!("A row was late for a window, and is dropped. {}", self.remedy("it")))
+        (self.late_count == 1).then(|| {
+            Notice::new(Code::LateRows, format!("A row was late for a window, and is dropped. {}", self.remedy("it")))
+        })
     }
 
     /// Counts a rejected record. Returns a notice about it if it is the first.
-    pub(super) fn add_rejected(&mut self, emission: &Emission) -> Option<String> {
+    pub(super) fn add_rejected(&mut self, emission: &Emission) -> Option<Notice> {
         let position = side_header(emission, "leat.partition").zip(side_header(emission, "leat.offset"));
         self.rejections.add(side_header(emission, "leat.reason").unwrap_or_default(), position);
         if self.rejections.count() > 1 {
@@ -72,14 +75,17 @@ impl DroppedRows {
     }
 
     /// The notices of a continuous query about the rows after the first of each kind.
-    pub(super) fn update(&mut self, warnings: impl FnOnce() -> Vec<Warning>) -> Vec<String> {
+    pub(super) fn update(&mut self, warnings: impl FnOnce() -> Vec<Warning>) -> Vec<Notice> {
         let mut notices = Vec::new();
         if self.reported_at.is_some_and(|at| at.elapsed() < UPDATE_INTERVAL) {
             return notices;
         }
         let (late, rejected) = std::mem::replace(&mut self.reported, (self.late_count, self.rejections.count()));
         if self.late_count > late.max(1) {
-            notices.push(format!("So far, {} rows were late. {} {HISTORY_HINT}", self.late_count, self.remedy("them")));
+            notices.push(Notice::new(
+                Code::LateRows,
+                format!("So far, {} rows were late. {} {HISTORY_HINT}", self.late_count, self.remedy("them")),
+            ));
         }
         if self.rejections.count() > rejected.max(1) {
             notices.extend(self.rejections.notice());
@@ -115,11 +121,14 @@ impl DroppedRows {
     }
 
     /// The notices at the end of a query.
-    pub(super) fn summary(&self, warnings: &[Warning]) -> Vec<String> {
+    pub(super) fn summary(&self, warnings: &[Warning]) -> Vec<Notice> {
         let unreported = warnings.iter().filter(|warning| !self.reported_warnings.contains(warning));
         let mut notices = warning_notices(&Vec::from_iter(unreported.cloned()));
         if self.late_count > 0 {
-            notices.extend([format!("{} rows were late for a window.", self.late_count), self.remedy("them")]);
+            notices.extend([
+                Notice::new(Code::LateRows, format!("{} rows were late for a window.", self.late_count)),
+                Notice::new(Code::LateRows, self.remedy("them")),
+            ]);
         }
         notices.extend(self.rejections.notice());
         notices

@@ -21,6 +21,7 @@ use std::time::Instant;
 use leat_metadata::ErrorKind;
 use leat_plan::Source;
 use leat_planner::compile::{Action, Dialect};
+use leat_planner::notice::{Code, Notice};
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::account::Account;
 use leat_sql_runtime::query::{Cursor, Cursors};
@@ -32,8 +33,10 @@ pub(crate) use self::results::{Results, RowFormat};
 pub(crate) use self::worker::{Step, Steps, Worker};
 use super::{Event, EventSender, Failure, ScriptError};
 
-pub(crate) const OPEN_TRANSACTION_NOTICE: &str =
-    "A transaction is open. Its records, and those after them in their partitions, are not included.";
+pub(crate) const OPEN_TRANSACTION_NOTICE: Notice = Notice::constant(
+    Code::IncompleteResult,
+    "A transaction is open. Its records, and those after them in their partitions, are not included.",
+);
 
 /// Where a query runs, what it is charged to, and where its events go.
 #[derive(Clone, Copy)]
@@ -82,7 +85,7 @@ pub(super) async fn run(
         return Err(Failure::new(ErrorKind::Internal, "the statement is not a query").into());
     };
     if let Some(notice) = query.windows_notice() {
-        out.send(Event::Notice(notice.to_owned())).await?;
+        out.send(Event::Notice(notice)).await?;
     }
     if until_end {
         query.graph.extend_default_grace();
@@ -103,7 +106,7 @@ pub(super) async fn run(
     let delay_ms = watermark_delay_ms(pipelines, query.graph.sources());
     let (mut inputs, mut stages) = graph::open(cx, &mut cursors, query.graph, is_bounded).await?;
     if cursors.all().iter().any(Cursor::ends_at_open_transaction) {
-        out.send(Event::Notice(OPEN_TRANSACTION_NOTICE.to_owned())).await?;
+        out.send(Event::Notice(OPEN_TRANSACTION_NOTICE)).await?;
     }
     if is_analyzed {
         stages.start_profile();

@@ -8,6 +8,7 @@ use leat_operators::stage::{Emission, Target, emission_bytes};
 use leat_operators::{decode_result, query_failure};
 use leat_plan::graph::FatalRows;
 use leat_planner::compile::{ResultEncoder, ResultType};
+use leat_planner::notice::Notice;
 use leat_values::value::Value;
 
 use super::dropped::DroppedRows;
@@ -147,12 +148,12 @@ impl Results {
     }
 
     /// The periodic notices of a continuous query.
-    pub(super) fn updates(&mut self, warnings: impl FnOnce() -> Vec<Warning>) -> Vec<String> {
+    pub(super) fn updates(&mut self, warnings: impl FnOnce() -> Vec<Warning>) -> Vec<Notice> {
         if self.is_bounded { Vec::new() } else { self.dropped.update(warnings) }
     }
 
     /// The notices at the end of the query.
-    pub(super) fn summary(&self, warnings: &[Warning]) -> Vec<String> {
+    pub(super) fn summary(&self, warnings: &[Warning]) -> Vec<Notice> {
         self.dropped.summary(warnings)
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use leat_formats::Warning;
 use leat_operators::stage::Emission;
+use leat_planner::notice::{Code, Notice};
 use leat_sql_runtime::account::Reservation;
 use leat_sql_runtime::latest_schema_sequence;
 use leat_sql_runtime::scheduler::{Priority, Slice};
@@ -133,7 +134,7 @@ impl<'a, S: Steps + ?Sized> Worker<'a, S> {
         }
         if !self.has_reported_ties && out.accepts_status_notices && self.stages().has_ties() {
             self.has_reported_ties = true;
-            out.send_updates(vec![format!("Warning: {TIE_WARNING}")]).await?;
+            out.send_updates(vec![Notice::warning(Code::Semantics, TIE_WARNING)]).await?;
         }
         let Job { stages, results, .. } = self.job();
         let updates = results.updates(|| stages.warnings());

@@ -14,6 +14,7 @@ use leat_config::Overrides;
 use leat_metadata::{ErrorKind, VIEW_SETTING};
 use leat_node::server::Server;
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX, RULES_SETTING, Session, version_2};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Statement, StatementKind};
 use leat_sql_catalog::{GRAPH_RULES_VERSION, query_topics, rules_version, types_of};
 use leat_sql_runtime::{Catalog, CatalogEntry, ORPHANED_SETTING};
@@ -31,7 +32,7 @@ pub(super) struct Fallback {
     pub(super) catalog: Arc<Catalog>,
     /// The inlined view that the statement inserts into, with the settings of version 2.
     pub(super) view: Option<leat_metadata::Statement>,
-    pub(super) notice: String,
+    pub(super) notice: Notice,
 }
 
 /// Whether a statement has version 3 only by default: neither the session nor the broker has set it,
@@ -102,7 +103,7 @@ pub(super) fn fall_back(
     if query_topics(&fallback.action).into_iter().any(|topic| catalog.find(topic).is_ok_and(CatalogEntry::is_view)) {
         settings.entry("wait".to_owned()).or_insert_with(|| VIEW_WAIT.to_owned());
     }
-    Ok(Fallback { settings, catalog, view, notice })
+    Ok(Fallback { settings, catalog, view, notice: Notice::new(Code::Compatibility, notice) })
 }
 
 /// The views of version 3 that a statement names.
@@ -173,13 +174,16 @@ pub(super) fn difference_notice(
     statement: &Statement,
     settings: &Overrides,
     action: &Action,
-) -> Option<String> {
+) -> Option<Notice> {
     catalog.visible().find(|entry| rules_version(&entry.statement.settings) < GRAPH_RULES_VERSION)?;
     let (image, session) = (authorizer.server.image(), Session::from_settings(settings.clone()));
     let partition_count =
         |name: &str| image.topic(name).filter(|_| authorizer.can_describe(name)).map(|topic| topic.partition_count());
     let differences = version_2::differences(statement, action, &catalog.definitions, &session, &partition_count);
     (!differences.is_empty()).then(|| {
-        format!("Unlike in Leat 0.2, {}. SET '{RULES_SETTING}' = '2' writes as before.", differences.join("; "))
+        Notice::new(
+            Code::Compatibility,
+            format!("Unlike in Leat 0.2, {}. SET '{RULES_SETTING}' = '2' writes as before.", differences.join("; ")),
+        )
     })
 }

@@ -10,6 +10,7 @@ use leat_plan::{PhysicalPlan, Source};
 use leat_planner::compile::{
     self, Action, Corrections, ENGINE_SETTING, GRAPH_ENGINE, RESOLVES_SETTING, SCHEMA_ID_SETTINGS,
 };
+use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, Reports};
 
@@ -76,7 +77,7 @@ impl<'a> Correction<'a> {
     }
 
     /// Registers the schemas for which `settings` has no id, as the pipeline's owner.
-    async fn register(&self, server: &Server, settings: &mut Overrides) -> Result<Vec<String>, Failure> {
+    async fn register(&self, server: &Server, settings: &mut Overrides) -> Result<Vec<Notice>, Failure> {
         let statement = &self.entry.statement;
         let mut needs = compile::schema_needs(&recompile(&statement.text, settings, &self.catalog.definitions)?);
         needs.retain(|need| need.setting().is_some_and(|name| !settings.contains_key(name)));
@@ -160,7 +161,11 @@ pub(super) async fn run(pipelines: &Pipelines, name: &str, out: &EventSender) ->
     }
     let new_plan = correction.compile(&replanned).ok();
     if !faults.is_empty() {
-        out.send_notices(vec![format!("The old plan of {name} {}.", faults.join(", and "))]).await?;
+        out.send_notices(vec![Notice::new(
+            Code::Compatibility,
+            format!("The old plan of {name} {}.", faults.join(", and ")),
+        )])
+        .await?;
     }
     if (correction.needs_new_plan || !faults.is_empty())
         && new_plan.is_some()
@@ -176,10 +181,13 @@ pub(super) async fn run(pipelines: &Pipelines, name: &str, out: &EventSender) ->
     if !correction.needs_new_plan || new_plan.is_some_and(|plan| correction.can_switch_to(&plan)) {
         settings = replanned;
     } else {
-        out.send_notices(vec![format!(
-            "Warning: the state of {name} cannot follow the corrections for microseconds and for Debezium's change \
+        out.send_notices(vec![Notice::warning(
+            Code::Compatibility,
+            format!(
+                "the state of {name} cannot follow the corrections for microseconds and for Debezium's change \
              events. To get them, {}.",
-            correction.recomputation()
+                correction.recomputation()
+            ),
         )])
         .await?;
         // Without a primary key, a deletion must be read exactly as its row was.
@@ -189,8 +197,10 @@ pub(super) async fn run(pipelines: &Pipelines, name: &str, out: &EventSender) ->
         }
     }
     boxed(correction.switch(pipelines, settings, out)).await?;
-    let notice =
-        format!("Its earlier results stay as they are. To compute them again, {}.", correction.recomputation());
+    let notice = Notice::new(
+        Code::ExistingData,
+        format!("Its earlier results stay as they are. To compute them again, {}.", correction.recomputation()),
+    );
     out.send_notices(vec![notice]).await?;
     Ok(Some(format!("{name} continues with its state, and with corrected formats.")))
 }

@@ -11,6 +11,7 @@ use leat_config::Overrides;
 use leat_metadata::record::ReasonCode;
 use leat_metadata::{ErrorKind, Statement};
 use leat_planner::compile::{Action, CONVERTED_ENGINE, ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, RULES_SETTING};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql;
 use leat_sql_catalog::{GRAPH_RULES_VERSION, recompile, rules_version};
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, Reports};
@@ -33,10 +34,10 @@ pub(super) async fn run(
     let (statement, name) = (&entry.statement, &entry.statement.name);
     let rules = rules_version(&statement.settings);
     if rules == TARGET_RULES_VERSION && crate::edition::default_rules(server) > rules {
-        out.send(Event::Notice(format!(
+        out.send(Event::Notice(Notice::new(Code::Compatibility, format!(
             "Rules version {GRAPH_RULES_VERSION} plans statements differently, and cannot continue with the state of \
              {name}. CREATE OR REPLACE ... START FROM, or a new pipeline, gets that version."
-        )))
+        ))))
         .await?;
     }
     if rules >= TARGET_RULES_VERSION {
@@ -92,7 +93,12 @@ async fn convert(pipelines: &Pipelines, name: &str, out: &EventSender) -> Result
         });
     let plan = match plan {
         Ok(plan) => plan,
-        Err(reason) => return out.send(Event::Notice(format!("{name} stays linear: {reason}."))).await.map(|()| false),
+        Err(reason) => {
+            return out
+                .send(Event::Notice(Notice::new(Code::Compatibility, format!("{name} stays linear: {reason}."))))
+                .await
+                .map(|()| false);
+        }
     };
     // A stage that has stopped for lack of memory cannot reach a savepoint.
     let reports = Reports::collect(pipelines, Some(statement.number)).await;
@@ -102,7 +108,10 @@ async fn convert(pipelines: &Pipelines, name: &str, out: &EventSender) -> Result
         migration::run(pipelines, out.caller(), &stored, (entry, &plan), None).await?
     } else if is_own_table && restart::reads_all_history(server, &plan).await? {
         boxed(recompute(pipelines, &catalog, entry, new_settings, out)).await?;
-        Some(format!("{name} had stopped, so it computes its table again from EARLIEST."))
+        Some(Notice::new(
+            Code::PipelineState,
+            format!("{name} had stopped, so it computes its table again from EARLIEST."),
+        ))
     } else {
         return Err(replace::conflict(format!(
             "{name} has stopped, so its state cannot be converted: raise the limit that SHOW PIPELINES names and repeat \

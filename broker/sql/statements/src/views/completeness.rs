@@ -11,6 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use leat_metadata::{OWNERSHIP_LEVEL, Statement, VIEW_SETTING};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
+use leat_planner::notice::{Code, Notice};
 use leat_sql_runtime::Pipelines;
 
 use super::RECOVERY_DELAY;
@@ -95,10 +96,17 @@ async fn wait_until_filled(pipelines: &Pipelines, view: &Statement) {
 
 /// Waits until those of a query's topics that belong to views are complete. Returns notices about
 /// the others.
-pub(crate) async fn wait_for_topics(server: &Server, topics: &[String]) -> Vec<String> {
+pub(crate) async fn wait_for_topics(server: &Server, topics: &[String]) -> Vec<Notice> {
     let (image, names) = (server.image(), Vec::from_iter(topics.iter().map(String::as_str)));
     server.view_requests.wait_until_complete(&image, &names, QUERY_TIMEOUT).await;
     let incomplete = server.view_requests.incomplete.borrow();
     let names = names.into_iter().filter(|name| incomplete.contains(*name) && image.topic(name).is_some());
-    names.map(|name| format!("Topic {name} is not complete: the pipeline of its view is still catching up.")).collect()
+    names
+        .map(|name| {
+            Notice::new(
+                Code::IncompleteResult,
+                format!("Topic {name} is not complete: the pipeline of its view is still catching up."),
+            )
+        })
+        .collect()
 }

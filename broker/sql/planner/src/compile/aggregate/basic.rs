@@ -10,6 +10,7 @@ use crate::compile::notices;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::location_of;
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use leat_plan::{AggregateCall, Function, Percentile, Statistic};
 use leat_values::SqlState;
@@ -158,7 +159,10 @@ impl CallCompiler<'_> {
             );
             self.finalizer.0.push(Step::CheckSize(MAX_LIMIT_ARGUMENT, message));
         } else {
-            notices::add(format!("{name} keeps at most {limit} values of a group, and drops any others."));
+            notices::add(Notice::new(
+                Code::InexactValue,
+                format!("{name} keeps at most {limit} values of a group, and drops any others."),
+            ));
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::compile::postgresql;
 use crate::compile::scope::TypedExpr;
 use crate::compile::typer::RowResolver;
 use crate::compile::typer::location_of;
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use leat_plan::graph::SortKey;
 use leat_plan::{AggregateCall, Function, Percentile};
@@ -107,9 +108,12 @@ impl CallCompiler<'_> {
         }
         if keys.is_empty() && !is_distinct && !self.has_window_order && !self.name.ends_with("_BY_OFFSET") {
             if self.scope.has_lost_order {
-                crate::compile::notices::add(format!(
-                    "Warning: a join or UNNEST loses the order of a subquery: write ORDER BY after the arguments of {}.",
-                    self.name
+                crate::compile::notices::add(Notice::warning(
+                    Code::Semantics,
+                    format!(
+                        "a join or UNNEST loses the order of a subquery: write ORDER BY after the arguments of {}.",
+                        self.name
+                    ),
                 ));
             } else if self.scope.rules.is_strict {
                 keys.clone_from(&self.scope.row_order);

@@ -12,6 +12,7 @@ use crate::compile::over::partition_keys;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::compile::{call, conventions, postgresql};
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, Query};
 use leat_plan::Field;
 use leat_plan::graph::{Analytic, Exclusion, NodeKind, Reach, WindowBound, WindowCall, WindowFrame, WindowFunction};
@@ -217,9 +218,10 @@ impl Binder<'_> {
                 }
             };
             if counts_rows && spec.order_by.is_empty() && input.scope.has_lost_order {
-                crate::compile::notices::add(
-                    "Warning: a join or UNNEST loses the order of a subquery: write ORDER BY in OVER.",
-                );
+                crate::compile::notices::add(Notice::warning(
+                    Code::Semantics,
+                    "a join or UNNEST loses the order of a subquery: write ORDER BY in OVER.",
+                ));
             }
             let has_row_order = input.scope.rules.is_strict && !input.scope.row_order.is_empty();
             let inherits_order = counts_rows && spec.order_by.is_empty() && has_row_order;

@@ -8,6 +8,7 @@ use super::{Binder, Changes};
 use crate::compile::logical::lineage::encoded_hints;
 use crate::compile::postgresql;
 use crate::compile::scope::{Scope, TypedExpr};
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use leat_plan::graph::{Calc, NodeKind, Normalize, SortKey};
 use leat_plan::{Emit, Field};
@@ -264,7 +265,7 @@ impl Binder<'_> {
     pub(super) fn relation_of(&mut self, selection: Selection) -> Result<Relation, Error> {
         let keeps_order = self.has_batch_results() && !selection.order_by.is_empty();
         if !selection.order_by.is_empty() && !selection.is_limited && !self.has_batch_results() {
-            self.notice("ORDER BY without LIMIT has no effect in a subquery or view.".to_owned());
+            self.notice(Notice::new(Code::NoEffect, "ORDER BY without LIMIT has no effect in a subquery or view."));
         }
         let Selection { mut relation, fields, order_by, .. } = selection;
         let mut row_order = std::mem::take(&mut relation.scope.row_order);

@@ -6,6 +6,7 @@ use super::time::Time;
 use super::values::evaluate;
 use super::{Binder, Context};
 use crate::compile::typer::{RowResolver, compile_expr};
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, Query};
 use leat_plan::Field;
 use leat_plan::graph::{JoinMode, NodeId, NodeKind, Reach, WindowBound, WindowCall, WindowFunction};
@@ -69,16 +70,25 @@ impl Binder<'_> {
             return Ok(input);
         }
         let notice = if self.is_append_only(&input) && !self.is_materialized_view {
-            "Warning: OVER is not ordered by event time, so its state grows with every row, and later rows change its \
-             results. To avoid both, order it only by ROWTIME or the column of timestamp= or WATERMARK FOR, ascending."
+            Notice::warning(
+                Code::StateGrowth,
+                "OVER is not ordered by event time, so its state grows with every row, and later rows change its \
+             results. To avoid both, order it only by ROWTIME or the column of timestamp= or WATERMARK FOR, ascending.",
+            )
         } else {
-            "OVER keeps all rows of its input as state, and each change rewrites the results of its neighbors."
+            Notice::new(
+                Code::StateGrowth,
+                "OVER keeps all rows of its input as state, and each change rewrites the results of its neighbors.",
+            )
         };
-        self.notice(notice.to_owned());
+        self.notice(notice);
         if self.reads_lookup(input.node) {
-            let notice = "The join before OVER is a lookup, so a change of its table does not update earlier results. \
-                          In a MATERIALIZED VIEW it does.";
-            self.notice(notice.to_owned());
+            let notice = Notice::new(
+                Code::Semantics,
+                "The join before OVER is a lookup, so a change of its table does not update earlier results. \
+                          In a MATERIALIZED VIEW it does.",
+            );
+            self.notice(notice);
         }
         let input = self.normalize(input)?;
         let mut output = self.analytic(query, input, calls, cx)?;

@@ -13,6 +13,7 @@ use crate::compile::source::Options;
 use crate::compile::statement::{ResultWindow, check_no_limit, configure_output, existing};
 use crate::compile::windowed_source::key_window_kind;
 use crate::compile::{Action, Compiled, View};
+use crate::notice::{Code, Notice};
 use crate::optimize::unique_keys;
 use crate::sql::{CreateAs, Error, ObjectKind, TableKind};
 use leat_plan::graph::NodeKind;
@@ -59,7 +60,10 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
         // Batch queries and materialized views can read a view that no continuous query can.
         Err(error) if session.corrections().has_batch_views => {
             let (mut binder, selection) = bind_for_batch(create, catalog, &batch_session)?;
-            binder.notice(format!("The view cannot have a topic or be read with EMIT: {}.", error.message));
+            binder.notice(Notice::new(
+                Code::Topic,
+                format!("The view cannot have a topic or be read with EMIT: {}.", error.message),
+            ));
             (binder, selection)
         }
         bound => bound?,
@@ -82,9 +86,12 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
         && !selection.relation.scope.rules.drops_null_groups
         && !holds_null_key(&output, &selection.fields.key)
     {
-        let notice = "A group whose key is null is missing from the table, because the key's format has no null. \
-                      To keep it, use COALESCE in GROUP BY.";
-        binder.notice(notice.to_owned());
+        let notice = Notice::new(
+            Code::RejectedRows,
+            "A group whose key is null is missing from the table, because the key's format has no null. \
+                      To keep it, use COALESCE in GROUP BY.",
+        );
+        binder.notice(notice);
     }
     binder.write(selection, output)?;
     let (graph, notices) = binder.finish(false)?;
@@ -210,7 +217,10 @@ impl Binder<'_> {
 
     pub(super) fn ignore_order(&mut self, selection: &mut Selection) {
         if !std::mem::take(&mut selection.order_by).is_empty() {
-            self.notice("Stored results have no order: repeat ORDER BY in the queries that read them.".to_owned());
+            self.notice(Notice::new(
+                Code::NoEffect,
+                "Stored results have no order: repeat ORDER BY in the queries that read them.",
+            ));
         }
     }
 

@@ -4,6 +4,7 @@ use super::Binder;
 use crate::compile::catalog::Definition;
 use crate::compile::session::STATE_TTL_SETTING;
 use crate::compile::source::{Options, flink_scan_range, parse_duration, timestamp_format, unused_options_notice};
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, Hint, HintKind, Setting};
 use leat_plan::StartPosition;
 use leat_plan::graph::{NodeKind, RankMode};
@@ -103,7 +104,7 @@ impl Binder<'_> {
                 Error::unsupported(at, format!("the hint {name} is not supported")).expected("OPTIONS or STATE_TTL")
             );
         }
-        self.notice(format!("The hint {name} has no effect here."));
+        self.notice(Notice::new(Code::NoEffect, format!("The hint {name} has no effect here.")));
         Ok(())
     }
 
@@ -116,7 +117,10 @@ impl Binder<'_> {
                     Error::at(hint.at, problem).expected("the name or alias of such an input; no other state expires")
                 );
             }
-            self.notice(format!("Warning: {problem}, so it expires nothing. A window limits the state of groups."));
+            self.notice(Notice::warning(
+                Code::NoEffect,
+                format!("{problem}, so it expires nothing. A window limits the state of groups."),
+            ));
         }
         Ok(())
     }
@@ -144,7 +148,10 @@ impl Binder<'_> {
         if matches!(self.state_ttl_ms(None), Ok(Some(_)))
             && self.graph.nodes.iter().any(|node| never_expires(&node.kind))
         {
-            self.notice(format!("'{STATE_TTL_SETTING}' expires only the rows of joins; other state is kept."));
+            self.notice(Notice::new(
+                Code::StateGrowth,
+                format!("'{STATE_TTL_SETTING}' expires only the rows of joins; other state is kept."),
+            ));
         }
     }
 }

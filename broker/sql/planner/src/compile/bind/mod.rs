@@ -69,6 +69,7 @@ use self::subquery::{Attempts, Enclosing};
 use super::catalog::{Catalog, Definition, SourceKind};
 use super::logical::lineage::Lineage;
 use super::session::Session;
+use crate::notice::{Code, Notice};
 use crate::optimize::{self, Options};
 use crate::sql::{CommonTable, Error, Query};
 use leat_plan::graph::{Graph, NODES_MAX, Node, NodeId, NodeKind};
@@ -95,7 +96,7 @@ struct Binder<'a> {
     scans: Vec<ScanSite>,
     /// The definitions that the statement names.
     named: Vec<Definition>,
-    notices: Vec<String>,
+    notices: Vec<Notice>,
     /// How the source of a flat projection is read; see [`Binder::new`].
     copies_records: bool,
     /// The statement is a batch query; see [`batch`].
@@ -254,7 +255,7 @@ impl<'a> Binder<'a> {
         self.columns(node).len()
     }
 
-    fn notice(&mut self, notice: String) {
+    fn notice(&mut self, notice: Notice) {
         if !self.notices.contains(&notice) {
             self.notices.push(notice);
         }
@@ -287,9 +288,12 @@ impl<'a> Binder<'a> {
     }
 
     /// Completes the graph, whose last node was added, and optimizes it. Returns the notices too.
-    fn finish(mut self, is_bounded: bool) -> Result<(Graph, Vec<String>), Error> {
+    fn finish(mut self, is_bounded: bool) -> Result<(Graph, Vec<Notice>), Error> {
         if self.is_materialized_view && !self.unlimited_ranks.is_empty() {
-            self.notice("A rank has no upper limit, so each change rewrites all rows that follow it.".to_owned());
+            self.notice(Notice::new(
+                Code::StateGrowth,
+                "A rank has no upper limit, so each change rewrites all rows that follow it.",
+            ));
         } else if let Some((_, at)) = self.unlimited_ranks.first() {
             let error = Error::unsupported(*at, "a rank without an upper limit is not supported, unless by event time");
             return Err(error.expected(

@@ -6,6 +6,7 @@ use super::group::window_column;
 use super::materialized_view::not_maintainable;
 use super::relation::{Relation, field_of};
 use crate::compile::session::Session;
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, Identifier, Query, TableKind, WindowClause};
 use leat_plan::graph::{NodeKind, Over};
 use leat_plan::{Field, Window};
@@ -56,8 +57,11 @@ impl Binder<'_> {
         }
         let columns: Vec<&str> = clause.partition_by.iter().map(|name| name.text.as_str()).collect();
         crate::compile::notices::add(match columns.is_empty() {
-            true => "SESSION has no PARTITION BY, so all rows share its sessions.".to_owned(),
-            false => format!("Sessions are formed by PARTITION BY {}, not by GROUP BY.", columns.join(", ")),
+            true => Notice::new(Code::Semantics, "SESSION has no PARTITION BY, so all rows share its sessions."),
+            false => Notice::new(
+                Code::Semantics,
+                format!("Sessions are formed by PARTITION BY {}, not by GROUP BY.", columns.join(", ")),
+            ),
         });
         let keys = clause.partition_by.iter().map(|name| Ok(field_of(name.text.clone(), input.scope.column(name)?)));
         let keys: Vec<Field> = keys.collect::<Result<_, Error>>()?;

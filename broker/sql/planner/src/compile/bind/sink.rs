@@ -5,6 +5,7 @@ use super::calc::{NULL, and_all, boolean, is_null, not, uses_column};
 use super::relation::{Record, Relation, Selection, column_of};
 use crate::compile::catalog::{Definition, Dialect, SourceKind};
 use crate::compile::output::{key_format_in_ksql, key_format_of, output_of};
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, Query};
 use leat_plan::graph::{Calc, NodeId, NodeKind, Sink, SinkField, SinkKey};
 use leat_plan::{Encoding, Field, Format, Output, ProtobufNulls};
@@ -89,7 +90,10 @@ impl Binder<'_> {
             return Ok(());
         }
         let names = fields.key.iter().map(|key| key.name.as_str()).collect::<Vec<_>>().join("' or '");
-        self.notice(format!("Rows whose key '{names}' is null are dropped, because its format has no null."));
+        self.notice(Notice::new(
+            Code::RejectedRows,
+            format!("Rows whose key '{names}' is null are dropped, because its format has no null."),
+        ));
         self.filter(relation, fields.key.iter().map(|key| not(is_null(key.expr.clone()))).collect())
     }
 

@@ -10,6 +10,7 @@ use crate::compile::query::{Item, check_ungrouped, partition_key, with_source_ke
 use crate::compile::scope::Scope;
 use crate::compile::session::Session;
 use crate::compile::typer::RowResolver;
+use crate::notice::Notice;
 use crate::sql::{Error, Query, WindowClause};
 use leat_plan::{Body, Format};
 use leat_values::expr::Expr;
@@ -55,7 +56,7 @@ pub(super) fn aggregate(
     scope: &Scope,
     items: &[Item<'_>],
     session: &Session,
-    notices: &mut Vec<String>,
+    notices: &mut Vec<Notice>,
 ) -> Result<(Body, Vec<ResultColumn>, Format), Error> {
     let is_over_table = is_updating(query, definition)?;
     check_descriptor(query, definition, scope)?;

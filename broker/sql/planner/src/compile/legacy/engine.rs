@@ -10,23 +10,34 @@ use crate::compile::fields::selected;
 use crate::compile::grouped::has_too_many_windows;
 use crate::compile::logical::lineage::Lineage;
 use crate::compile::{Action, Catalog, GraphQuery};
+use crate::notice::{Code, Notice};
 use crate::optimize::encode;
 
-const LINEAR_NOTICE: &str = "To write what its rules version always has, this pipeline runs on the linear engine, and \
-    stops if its state does not fit in memory. Rules version 3 has no such limit.";
+const LINEAR_NOTICE: Notice = Notice::constant(
+    Code::Compatibility,
+    "To write what its rules version always has, this pipeline runs on the linear engine, and \
+    stops if its state does not fit in memory. Rules version 3 has no such limit.",
+);
 
-const TOO_LARGE_NOTICE: &str = "The expressions are too long or too deeply nested for a stored graph, so this \
-    pipeline runs on the linear engine, and stops if its state does not fit in memory.";
+const TOO_LARGE_NOTICE: Notice = Notice::constant(
+    Code::Compatibility,
+    "The expressions are too long or too deeply nested for a stored graph, so this \
+    pipeline runs on the linear engine, and stops if its state does not fit in memory.",
+);
 
 /// The metadata's limit for a stored plan.
 const LOWERED_BYTES_MAX: usize = 1 << 20;
 
-const MANY_WINDOWS_NOTICE: &str = "Warning: each row is in more than 100,000 windows, so this query is slow and can \
-    reach its limit of state. Use a smaller size, or a larger advance, slide or step.";
+const MANY_WINDOWS_NOTICE: Notice = Notice::constant(
+    Code::SlowPlan,
+    "each row is in more than 100,000 windows, so this query is slow and can \
+    reach its limit of state. Use a smaller size, or a larger advance, slide or step.",
+)
+.labeled();
 
 impl GraphQuery {
     /// The warning for windows that only rules versions 1 and 2 accept.
-    pub fn windows_notice(&self) -> Option<&'static str> {
+    pub fn windows_notice(&self) -> Option<Notice> {
         let mut windows = self.graph.nodes.iter().filter_map(|node| match &node.kind {
             NodeKind::Aggregate(aggregate) => aggregate.window.as_ref(),
             _ => None,
@@ -36,14 +47,14 @@ impl GraphQuery {
 }
 
 /// Replaces the linear plan of an action by its graph.
-pub(in crate::compile) fn prefer_graph(action: &mut Action, catalog: &Catalog, notices: &mut Vec<String>) {
+pub(in crate::compile) fn prefer_graph(action: &mut Action, catalog: &Catalog, notices: &mut Vec<Notice>) {
     match action {
         Action::Create { plan, .. } | Action::Insert { plan, .. } => {
             let Some(linear) = plan.linear() else { return };
             match has_equivalent_graph(linear).then(|| lower(linear)) {
                 Some(graph) if encode(&graph).is_ok_and(|it| it.len() <= LOWERED_BYTES_MAX) => *plan = graph.into(),
-                Some(_) => notices.push(TOO_LARGE_NOTICE.to_owned()),
-                None => notices.push(LINEAR_NOTICE.to_owned()),
+                Some(_) => notices.push(TOO_LARGE_NOTICE),
+                None => notices.push(LINEAR_NOTICE),
             }
         }
         Action::Push { plan, upstream_join, columns, limit } => {

@@ -11,6 +11,7 @@ use crate::compile::query::{check_supported, items, scope_of, source_from, sourc
 use crate::compile::scope::{Scope, prune};
 use crate::compile::session::Session;
 use crate::compile::typer::{RowResolver, condition};
+use crate::notice::Notice;
 use crate::sql::{Error, Query};
 use leat_plan::{Body, KeySource, Plan, Source, StartPosition, TombstonePolicy};
 use leat_values::expr::Expr;
@@ -20,7 +21,7 @@ use leat_values::expr::Expr;
 pub(in crate::compile) struct PlannedQuery {
     pub(super) plan: Plan,
     pub(super) columns: Vec<ResultColumn>,
-    pub(super) notices: Vec<String>,
+    pub(super) notices: Vec<Notice>,
     pub(super) windowed: bool,
     /// How far result rows may be ahead of the wall clock, in milliseconds.
     pub(super) max_future_ms: Option<i64>,

@@ -14,6 +14,7 @@ use super::encoded::marked;
 use crate::compile::Session;
 use crate::compile::catalog::Definition;
 use crate::compile::schemas::{Subjects, declarable};
+use crate::notice::{Code, Notice};
 
 /// The most text of a [`TypeOrigin::Schema`], which is stored in the metadata.
 const RELEASED_BYTES_MAX: usize = 16 << 10;
@@ -166,7 +167,7 @@ impl<'a> ChangedColumn<'a> {
             .filter(|it| *it != column.logical_type)
     }
 
-    pub(super) fn notice(&self) -> String {
+    pub(super) fn notice(&self) -> Notice {
         let effect = match (!self.is_unsigned, is_event_time(self.source, self.index)) {
             (true, true) => "It is then not the event time. The type of a declared column is never changed",
             (true, false) => "The type of a declared column is never changed",
@@ -174,10 +175,18 @@ impl<'a> ChangedColumn<'a> {
         };
         let (name, source) = (self.name(), &self.source.name);
         let Some(released_type) = &self.released_type else {
-            return format!("'{name}' of {source} has no fields, and is left out as in release 0.3.0.");
+            return Notice::new(
+                Code::Compatibility,
+                format!("'{name}' of {source} has no fields, and is left out as in release 0.3.0."),
+            );
         };
         let released = leat_values::expr::shorten(&released_type.to_string());
-        format!("The statement uses '{name}' of {source} as a {released}, so it is read as in release 0.3.0. {effect}.")
+        Notice::new(
+            Code::Compatibility,
+            format!(
+                "The statement uses '{name}' of {source} as a {released}, so it is read as in release 0.3.0. {effect}."
+            ),
+        )
     }
 }
 

@@ -15,6 +15,7 @@ use super::{RELEASED_TYPES_SETTING, TypeOrigin, conform};
 use crate::compile::catalog::{Catalog, Definition, DefinitionColumn};
 use crate::compile::scope::TypedExpr;
 use crate::compile::{Action, Compiled, Session};
+use crate::notice::{Code, Notice};
 use crate::sql::walk::{contains, find_all, function_name, operands};
 use crate::sql::{Error, Query, Statement, StatementKind, TableKind, parse_type};
 
@@ -58,10 +59,10 @@ pub(in crate::compile) fn with_computed_types(
     let with_notice = |texts: &[&str]| -> Option<Compiled> {
         texts.first()?;
         let mut compiled = with_texts(texts).ok()?;
-        compiled.notices.push(format!(
+        compiled.notices.push(Notice::new(Code::Compatibility, format!(
             "The statement uses the bytes of '{}' as text, so they are read as UTF-8, or else with escapes such as \\xff.",
             texts.join("', '")
-        ));
+        )));
         Some(compiled)
     };
     let operations = find_all(query.all_expressions(), is_string_operation);

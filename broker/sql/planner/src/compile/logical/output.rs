@@ -13,6 +13,7 @@ use crate::compile::catalog::{Catalog, Definition};
 use crate::compile::schemas::{Part, derive_with_logical_types};
 use crate::compile::session::Session;
 use crate::compile::{Action, notices};
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 
 impl Definition {
@@ -63,10 +64,13 @@ fn describe_records(plan: &mut PhysicalPlan, output: &Definition) {
     {
         sink.column_types = describe_columns(&fields);
         if sink.column_types.is_none() {
-            notices::add(format!(
-                "Warning: the names and types of the columns exceed the 64 KiB of a leat.columns header, so topic {} \
+            notices::add(Notice::warning(
+                Code::InexactValue,
+                format!(
+                    "the names and types of the columns exceed the 64 KiB of a leat.columns header, so topic {} \
                  keeps its types only while it is declared. AVRO has no such limit.",
-                output.topic
+                    output.topic
+                ),
             ));
         }
     }
@@ -84,7 +88,7 @@ fn report_losses(output: &Definition, plan: &PhysicalPlan) {
         let affected = fields.iter().filter(|(_, it)| it.contains(&is_affected));
         let names: Vec<&str> = affected.map(|(name, _)| name.as_str()).collect();
         if !names.is_empty() {
-            notices::add(format!("Warning: {loss} in '{}'. {remedy}.", names.join("', '")));
+            notices::add(Notice::warning(Code::InexactValue, format!("{loss} in '{}'. {remedy}.", names.join("', '"))));
         }
     };
     for (part, format) in [(Part::Key, output.key_format), (Part::Value, output.value_format)] {
@@ -92,8 +96,11 @@ fn report_losses(output: &Definition, plan: &PhysicalPlan) {
             && let [(name, data_type)] = &output.logical_fields(part)[..]
             && data_type.data_type().is_micros()
         {
-            notices::add(format!(
-                "Warning: KAFKA writes '{name}' as text, to keep its microseconds. A time with milliseconds is a 64-bit integer."
+            notices::add(Notice::warning(
+                Code::InexactValue,
+                format!(
+                    "KAFKA writes '{name}' as text, to keep its microseconds. A time with milliseconds is a 64-bit integer."
+                ),
             ));
         }
     }

@@ -15,6 +15,7 @@ use super::{RELEASED_TYPES_SETTING, TypeOrigin};
 use crate::compile::catalog::{Catalog, Definition};
 use crate::compile::coerce::precision_and_scale;
 use crate::compile::{Action, Compiled, ResultType, Session};
+use crate::notice::{Code, Notice};
 use crate::sql::walk::{find_all, function_name};
 use crate::sql::{Error, Query, Statement, StatementKind, parse_type};
 
@@ -81,11 +82,11 @@ pub(in crate::compile) fn with_fallback(
     if let Ok(Compiled { action: Action::Create { definition, .. }, .. }) = &current
         && has_unsigned_kafka_key(definition)
     {
-        chosen.notices.push(
-            "Warning: the key format KAFKA has only signed integers, so rows with a key from 2^63 on are rejected. \
-             WITH (key_format='JSON') keeps them."
-                .to_owned(),
-        );
+        chosen.notices.push(Notice::warning(
+            Code::RejectedRows,
+            "the key format KAFKA has only signed integers, so rows with a key from 2^63 on are rejected. \
+             WITH (key_format='JSON') keeps them.",
+        ));
     }
     Ok(chosen)
 }

@@ -5,6 +5,7 @@ use super::operand::{Kind, apply, opaque};
 use crate::compile::notices;
 use crate::compile::session::DialectRules;
 use crate::compile::system::{Marker, unmarked};
+use crate::notice::{Code, Notice};
 use leat_plan::Field;
 use leat_values::expr::Expr;
 use leat_values::expr::function::postgresql::operator::{CHAR, REAL, SMALLINT};
@@ -18,7 +19,7 @@ const TYPE_PRESERVING: [&str; 10] =
     ["MIN", "MAX", "ANY_VALUE", "FIRST_VALUE", "LAST_VALUE", "MODE", "PERCENTILE_DISC", "BIT_AND", "BIT_OR", "BIT_XOR"];
 
 pub(in crate::compile) fn note(difference: &str) {
-    notices::add(format!("Unlike in PostgreSQL, {difference}."));
+    notices::add(Notice::new(Code::Semantics, format!("Unlike in PostgreSQL, {difference}.")));
 }
 
 fn narrow_kind(expr: &Expr) -> Option<Kind> {

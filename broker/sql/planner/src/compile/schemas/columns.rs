@@ -6,6 +6,7 @@ use super::{Fields, Part, RecordTypes, Subjects, TYPE_COLUMN, to_uppercase};
 use crate::compile::catalog::{Definition, Dialect, SourceKind};
 use crate::compile::session::Session;
 use crate::compile::source::{Options, without_columns};
+use crate::notice::{Code, Notice};
 use crate::sql::{self, ColumnOrigin, Error, Statement, StatementKind, column_text};
 use leat_formats::schema::{infer, is_named, union_branch};
 use leat_plan::{Conventions, Encoding, SchemaFormat};
@@ -67,7 +68,7 @@ impl<'a> ColumnInference<'a> {
         &self,
         subjects: &S,
         types: &RecordTypes,
-    ) -> Result<Option<(String, Vec<String>)>, S::Error> {
+    ) -> Result<Option<(String, Vec<Notice>)>, S::Error> {
         if let Some(changelog) = &self.changelog
             && let Some(declaration) = changelog.run(subjects)?
         {
@@ -100,8 +101,10 @@ impl<'a> ColumnInference<'a> {
                 .and_then(|data_type| self.fields(part, format, data_type, &mut options))
                 .map_err(|reason| self.error(format!("no columns can be inferred from {origin}: {reason}")))?;
             if !omitted.is_empty() {
-                notices
-                    .push(format!("These fields are left out, because they have no fields: {}.", omitted.join(", ")));
+                notices.push(Notice::new(
+                    Code::InferredColumns,
+                    format!("These fields are left out, because they have no fields: {}.", omitted.join(", ")),
+                ));
             }
             let role = match (part, self.definition.kind) {
                 (Part::Key, SourceKind::Table) => " PRIMARY KEY",
@@ -152,7 +155,7 @@ impl<'a> ColumnInference<'a> {
     }
 
     /// Without records, the type of a Protobuf file is a guess. Returns a notice if it is a poor one.
-    fn check_first_message(&self, part: Part, schema: &Schema, origin: &str) -> Result<Option<String>, Error> {
+    fn check_first_message(&self, part: Part, schema: &Schema, origin: &str) -> Result<Option<Notice>, Error> {
         let Some((first, outer)) = enclosing_message(schema) else { return Ok(None) };
         let reason = format!("the first message of {origin} is {first}, which is a part of {outer}");
         let remedy = format!("{}_schema_full_name='{outer}'", part.name());
@@ -163,7 +166,10 @@ impl<'a> ColumnInference<'a> {
             );
             return Err(Error::at(self.define.name.at, message));
         }
-        Ok(Some(format!("The columns may be wrong: {reason}. If the records are of that, set {remedy}.")))
+        Ok(Some(Notice::new(
+            Code::InferredColumns,
+            format!("The columns may be wrong: {reason}. If the records are of that, set {remedy}."),
+        )))
     }
 
     /// The type of a payload of any of these types. `selected` can name a record of an Avro union.

@@ -8,10 +8,11 @@ use super::{Fields, Part, Subjects};
 use crate::compile::catalog::Definition;
 use crate::compile::session::Session;
 use crate::compile::source::{Options, without_columns};
+use crate::notice::{Code, Notice};
 use crate::sql::{self, ColumnOrigin, Error, Statement, StatementKind, column_text, quote_identifier};
 
 /// The text of a statement with its columns, and notices about them.
-type Declaration = (String, Vec<String>);
+type Declaration = (String, Vec<Notice>);
 
 /// The declaration of a changelog that has at most metadata columns and computed ones.
 #[derive(Debug)]
@@ -51,10 +52,10 @@ impl<'a> ChangelogInference<'a> {
                 let key = Vec::from_iter(key.iter().map(|name| quote_identifier(name))).join(", ");
                 columns.push(format!("PRIMARY KEY ({key}) NOT ENFORCED"));
             } else {
-                notices.push(format!(
+                notices.push(Notice::new(Code::Semantics, format!(
                     "The records' keys give {name} no primary key, so updates and deletions need the whole old row. \
                      Declare a PRIMARY KEY, or set REPLICA IDENTITY FULL in PostgreSQL."
-                ));
+                )));
             }
         }
         Ok((sql::with_columns(&self.statement.text, &[], &columns, &[])?, notices))

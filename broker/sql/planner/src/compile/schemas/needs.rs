@@ -11,6 +11,7 @@ use super::resolution::TARGET_READER_SETTINGS;
 use super::{Fields, Part, RegisteredSchema, SCHEMA_ID_SETTINGS, Subjects};
 use crate::compile::Action;
 use crate::compile::catalog::{Definition, Dialect};
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use leat_formats::schema::json::ADDITIONAL;
 use leat_formats::schema::{Fit, Lineage, PayloadWriter, SchemaError, derive, find_type, infer, message_indexes};
@@ -180,7 +181,7 @@ impl SchemaNeed {
     ///
     /// # Errors
     /// No schema can hold the columns.
-    pub fn candidates<S: Subjects>(&self, subjects: &S, notices: &mut Vec<String>) -> Result<Vec<Candidate>, S::Error> {
+    pub fn candidates<S: Subjects>(&self, subjects: &S, notices: &mut Vec<Notice>) -> Result<Vec<Candidate>, S::Error> {
         if let Some(id) = self.schema.id {
             let schema = subjects.by_id(id)?.schema;
             if self.purpose == Purpose::Publish {
@@ -268,23 +269,26 @@ impl SchemaNeed {
     }
 
     /// Avro's compatibility ignores logical types, so a number can become a time in another unit.
-    fn unit_notice(&self, latest: &Schema) -> Option<String> {
+    fn unit_notice(&self, latest: &Schema) -> Option<Notice> {
         let is_annotated = self.format.encoding == Encoding::Avro && self.purpose == Purpose::Create;
         let format = SchemaFormat { conventions: Conventions::Standard, ..self.format };
         let stored = infer(format, latest, None).ok().filter(|_| is_annotated)?;
         let gains_unit =
             |own: &LogicalType, stored: &LogicalType| own.data_type().is_micros() && *stored == LogicalType::BigInt;
         (count_pairs(&self.payload_type(), &stored, gains_unit) > 0).then(|| {
-            format!(
-                "Warning: subject {} has plain numbers where the statement writes times, so those of earlier records \
+            Notice::warning(
+                Code::Schema,
+                format!(
+                    "subject {} has plain numbers where the statement writes times, so those of earlier records \
                  will be read as microseconds. If they have another unit, write to another topic.",
-                self.subject
+                    self.subject
+                ),
             )
         })
     }
 
     /// The warning about the columns that a schema does not hold as they are.
-    pub fn loss_notice(&self, schema: &Schema) -> Option<String> {
+    pub fn loss_notice(&self, schema: &Schema) -> Option<Notice> {
         // The other conventions infer less than a schema holds.
         let format = SchemaFormat { conventions: Conventions::Standard, ..self.format };
         let stored = match infer(format, schema, self.schema.full_name.as_deref()).ok()? {
@@ -301,11 +305,14 @@ impl SchemaNeed {
             difference(column, by_name.or(stored.get(position).filter(|_| is_derived))?, keeps_types)
         });
         let list = Some(differences.collect::<Vec<_>>().join("; ")).filter(|list| !list.is_empty())?;
-        Some(format!("Warning: the schema of {} cannot hold every column as it is: {list}.", self.subject))
+        Some(Notice::warning(
+            Code::InexactValue,
+            format!("the schema of {} cannot hold every column as it is: {list}.", self.subject),
+        ))
     }
 
     /// The fields of a Protobuf value are numbered in their order, so new ones follow those of `latest`.
-    fn numbered_like(&self, latest: &Schema, notices: &mut Vec<String>) -> SchemaNeed {
+    fn numbered_like(&self, latest: &Schema, notices: &mut Vec<Notice>) -> SchemaNeed {
         let mut need = self.clone();
         if (self.part, self.format.encoding) == (Part::Value, Encoding::Protobuf)
             && let Ok(LogicalType::Struct(old)) = infer(self.format, latest, self.schema.full_name.as_deref())
@@ -316,15 +323,20 @@ impl SchemaNeed {
             } else if self.fields.iter().enumerate().any(|(at, field)| position(&field.0).is_some_and(|old| old != at))
             {
                 let subject = &self.subject;
-                notices
-                    .push(format!("Warning: fields of {subject} get other numbers, so generated classes must change."));
+                notices.push(Notice::warning(
+                    Code::Schema,
+                    format!("fields of {subject} get other numbers, so generated classes must change."),
+                ));
             } else if self.schema.full_name.is_some()
                 && self.fields.iter().take(old.len()).any(|it| position(&it.0).is_none())
             {
-                notices.push(format!(
-                    "Warning: a new column takes the field number of another in {}, so other readers of the topic \
+                notices.push(Notice::warning(
+                    Code::Schema,
+                    format!(
+                        "a new column takes the field number of another in {}, so other readers of the topic \
                      take it for a rename. If it is none, write to another topic.",
-                    self.subject
+                        self.subject
+                    ),
                 ));
             }
         }
@@ -380,14 +392,17 @@ impl SchemaNeed {
     fn find_message(
         &self,
         latest: Option<&RegisteredSchema>,
-        notices: &mut Vec<String>,
+        notices: &mut Vec<Notice>,
     ) -> Result<Option<Candidate>, Error> {
         let (name, subject) = (self.schema.full_name.as_deref(), &self.subject);
         let Some(latest) = latest else {
-            notices.push(format!(
-                "There is no subject {subject} with the message {}, so its fields are taken to be the columns, \
+            notices.push(Notice::new(
+                Code::Schema,
+                format!(
+                    "There is no subject {subject} with the message {}, so its fields are taken to be the columns, \
                  numbered from 1 in their order.",
-                name.unwrap_or_default()
+                    name.unwrap_or_default()
+                ),
             ));
             return Ok(None);
         };

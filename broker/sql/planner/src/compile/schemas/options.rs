@@ -5,6 +5,7 @@ use crate::compile::catalog::{Catalog, Definition};
 use crate::compile::edition::needs_newer_rules;
 use crate::compile::session::Session;
 use crate::compile::source::{Options, timestamp_format};
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, Setting, StatementKind};
 use leat_plan::{Conventions, Encoding, Envelope, Format, ProtobufNulls, RecordSchemas, SchemaFormat, TimestampFormat};
 
@@ -234,9 +235,12 @@ impl FormatOptions {
 }
 
 /// A notice about [`FormatOptions::unused`].
-pub(in crate::compile) fn unused_notice(names: &[String]) -> Option<String> {
+pub(in crate::compile) fn unused_notice(names: &[String]) -> Option<Notice> {
     let list = Some(names.join(", ")).filter(|list| !list.is_empty())?;
-    Some(format!("The broker is the schema registry, so these options have no effect: {list}."))
+    Some(Notice::new(
+        Code::NoEffect,
+        format!("The broker is the schema registry, so these options have no effect: {list}."),
+    ))
 }
 
 /// The options that declare the schemas of a pipeline's output in the ksqlDB or standard dialect.

@@ -13,6 +13,7 @@ use super::{Part, RegisteredSchema, Subjects};
 use crate::compile::catalog::Definition;
 use crate::compile::session::Session;
 use crate::compile::source::without_columns;
+use crate::notice::{Code, Notice};
 use crate::sql::{Statement, StatementKind};
 
 /// The pseudocolumn with the type of a record's value, and its name as metadata.
@@ -86,14 +87,14 @@ impl RecordTypes {
     }
 
     /// Says that the values have several types, if so.
-    pub fn notice(&self, topic: &str) -> Option<String> {
+    pub fn notice(&self, topic: &str) -> Option<Notice> {
         let names: Vec<&str> = self.of(Part::Value).iter().filter_map(|it| it.name.as_deref()).collect();
         (names.len() > 1).then(|| {
-            format!(
+            Notice::new(Code::InferredColumns, format!(
                 "Topic {topic} has several record types: {}. Its columns are the fields of all, and {TYPE_COLUMN} is \
                  the type of each record.",
                 names.join(", ")
-            )
+            ))
         })
     }
 

@@ -13,6 +13,7 @@ use super::record_types::keep_written_type;
 use crate::compile::Action;
 use crate::compile::catalog::{Catalog, Definition, Dialect, SourceKind};
 use crate::compile::session::Session;
+use crate::notice::{Code, Notice};
 
 /// Starts the settings about schemas, which only the broker sets. The registry erases no schema
 /// whose id is in one.
@@ -162,7 +163,7 @@ impl Session {
     }
 
     /// Like [`Session::apply_readers`], for the target of an `INSERT`, which another release may have declared.
-    pub(in crate::compile) fn apply_to_target(&self, action: &mut Action, notices: &mut Vec<String>) {
+    pub(in crate::compile) fn apply_to_target(&self, action: &mut Action, notices: &mut Vec<Notice>) {
         let (formats, schemas) = match action {
             Action::Insert { plan, .. } => {
                 let output = plan.output_mut();
@@ -175,11 +176,11 @@ impl Session {
             _ => return,
         };
         if schemas.value.record_types.len() > 1 && schemas.value.full_name.is_none() {
-            notices.push(
-                "Warning: the target has several record types, so the rows may get a new type, derived from its \
-                 columns. To choose one, insert into a source that is declared with value_schema_full_name."
-                    .to_owned(),
-            );
+            notices.push(Notice::warning(
+                Code::Schema,
+                "the target has several record types, so the rows may get a new type, derived from its \
+                 columns. To choose one, insert into a source that is declared with value_schema_full_name.",
+            ));
         }
         for (schema, setting) in [&mut schemas.key, &mut schemas.value].into_iter().zip(TARGET_READER_SETTINGS) {
             // Once the schema to write is chosen, the plan no longer depends on the target's reader schema.

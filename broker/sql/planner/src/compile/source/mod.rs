@@ -17,6 +17,7 @@ use super::connector::ConnectorDefinition;
 use super::schemas::{self, FormatOptions};
 use super::session::Session;
 use crate::compile::edition::needs_newer_rules;
+use crate::notice::{Code, Notice};
 use crate::sql::{self, Define, Error, ObjectKind, Setting};
 use leat_plan::{ColumnOrigin, Format, RecordSchemas, TimestampFormat, Unwrapped};
 
@@ -30,7 +31,7 @@ pub(super) const PROCTIME_IDLE_TIMEOUT_MS: i64 = 1_000;
 const DEFAULT_MAX_FUTURE_MS: i64 = 3_600_000;
 
 /// Compiles a statement to a definition and notices for the user.
-pub(super) fn define(define: &Define, session: &Session) -> Result<(Definition, Vec<String>), Error> {
+pub(super) fn define(define: &Define, session: &Session) -> Result<(Definition, Vec<Notice>), Error> {
     // A declaration has its own dialect, also for its computed columns.
     let session = &session.without_dialect();
     let (mut definition, settings, mut notices) = without_columns(define, session)?;
@@ -68,7 +69,7 @@ pub(super) fn define(define: &Define, session: &Session) -> Result<(Definition, 
 pub(super) fn without_columns(
     define: &Define,
     session: &Session,
-) -> Result<(Definition, Vec<Setting>, Vec<String>), Error> {
+) -> Result<(Definition, Vec<Setting>, Vec<Notice>), Error> {
     let connector = ConnectorDefinition::of(define, session)?;
     let dialect = dialect_of(&Options(&define.settings), session)?;
     let mut settings = match &connector {
@@ -101,10 +102,13 @@ pub(super) fn without_columns(
         definition.connector = Some(connector);
     } else if definition.is_changelog() {
         // Nothing in the topic shows that a truncation was skipped.
-        notices.push(format!(
-            "By default, Debezium sends no event for TRUNCATE, and {} would keep the rows. Set \
+        notices.push(Notice::new(
+            Code::Semantics,
+            format!(
+                "By default, Debezium sends no event for TRUNCATE, and {} would keep the rows. Set \
              skipped.operations=none in the connector.",
-            definition.name
+                definition.name
+            ),
         ));
     }
     Ok((definition, settings, notices))

@@ -2,6 +2,7 @@
 
 use crate::compile::catalog::{Bound, Dialect};
 use crate::compile::schemas::{self, KSQL_SCHEMA_OPTIONS};
+use crate::notice::{Code, Notice};
 use crate::sql::{Error, Setting};
 use leat_plan::{Encoding, Format, StartPosition, TimestampFormat, Unwrapped};
 use sqlparser::tokenizer::Location;
@@ -261,7 +262,7 @@ fn specific_offsets(options: &Options<'_>, mode: &Setting) -> Result<StartPositi
 }
 
 /// A notice that lists the options without effect, if there are any.
-pub(in crate::compile) fn unused_options_notice(options: &Options<'_>) -> Option<String> {
+pub(in crate::compile) fn unused_options_notice(options: &Options<'_>) -> Option<Notice> {
     let uses_group_offsets = options.get("scan.startup.mode") == Some("group-offsets");
     let is_unused = |name: &&str| match *name {
         "properties.group.id" => !uses_group_offsets,
@@ -273,5 +274,6 @@ pub(in crate::compile) fn unused_options_notice(options: &Options<'_>) -> Option
         }
     };
     let names: Vec<&str> = options.0.iter().map(|setting| setting.name.as_str()).filter(is_unused).collect();
-    (!names.is_empty()).then(|| format!("Options that have no effect here: {}.", names.join(", ")))
+    (!names.is_empty())
+        .then(|| Notice::new(Code::NoEffect, format!("Options that have no effect here: {}.", names.join(", "))))
 }

@@ -12,6 +12,7 @@ use crate::compile::notices;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::location_of;
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use crate::sql::walk::contains;
 use leat_values::SqlState;
@@ -270,8 +271,11 @@ pub(super) fn note_milliseconds(number: &ast::Expr, rules: DialectRules) -> Resu
         return Err(Error::at(location_of(number), "this is a number, not a time").expected(NUMBER_REMEDY));
     }
     let number = leat_values::expr::shorten(&number.to_string());
-    notices::add(format!(
-        "Warning: {number} is a number, and is taken as milliseconds since 1970. Write TO_TIMESTAMP({number}) if it counts seconds, or else EPOCH_MS({number})."
+    notices::add(Notice::warning(
+        Code::Semantics,
+        format!(
+            "{number} is a number, and is taken as milliseconds since 1970. Write TO_TIMESTAMP({number}) if it counts seconds, or else EPOCH_MS({number})."
+        ),
     ));
     Ok(())
 }

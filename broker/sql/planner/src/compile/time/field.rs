@@ -7,6 +7,7 @@ use super::{call, checked, converted, int, text};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, location_of};
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use leat_values::SqlState;
 use leat_values::expr::function::is_time_field;
@@ -57,8 +58,11 @@ fn note_convention(field: &str, operand: &TypedExpr, rules: DialectRules) {
         "millisecond" => "whole seconds",
         _ => return,
     };
-    crate::compile::notices::add(format!(
-        "Unlike in PostgreSQL and DuckDB, EXTRACT({field} FROM time) omits {omitted}: DATE_PART('{field}', time) does not."
+    crate::compile::notices::add(Notice::new(
+        Code::Semantics,
+        format!(
+            "Unlike in PostgreSQL and DuckDB, EXTRACT({field} FROM time) omits {omitted}: DATE_PART('{field}', time) does not."
+        ),
     ));
 }
 
@@ -72,9 +76,10 @@ fn note_justified(field: &str, source: &ast::Expr, compiled: &Expr, rules: Diale
         _ => false,
     };
     if rules.notes_conventions && matches!(field, "day" | "hour") && !is_justified {
-        crate::compile::notices::add(
+        crate::compile::notices::add(Notice::new(
+            Code::Semantics,
             "Unlike in PostgreSQL and DuckDB, 24 hours of a computed interval count as a day: EXTRACT(EPOCH FROM x) gives its length.",
-        );
+        ));
     }
 }
 
@@ -161,7 +166,7 @@ pub(super) fn extract(
     } else if interval::has_months(source) {
         let parts = match field {
             "millisecond" | "microsecond" => interval::parts(source, resolver)?,
-            _ => crate::compile::notices::without(interval::AGE_NOTICE, || interval::parts(source, resolver))?,
+            _ => crate::compile::notices::without(&interval::AGE_NOTICE, || interval::parts(source, resolver))?,
         };
         require_justified(source, &parts.ms, rules)?;
         of_interval(field, parts).ok_or_else(|| interval::months_error(at))?

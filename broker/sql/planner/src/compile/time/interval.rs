@@ -9,6 +9,7 @@ use crate::compile::coerce::coerce;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, location_of, when};
+use crate::notice::{Code, Notice};
 use crate::optimize::expressions::size_of;
 use crate::sql::walk::{contains, function_name};
 use crate::sql::{Error, interval_ms, to_identifier};
@@ -22,7 +23,8 @@ use sqlparser::tokenizer::Location;
 /// Both parts of an interval repeat their operands, so nesting could double the size at each level.
 const OPERANDS_MAX: usize = 10_000;
 
-pub(super) const AGE_NOTICE: &str = "Warning: AGE has only milliseconds: subtract the times for microseconds.";
+pub(super) const AGE_NOTICE: Notice =
+    Notice::constant(Code::InexactValue, "AGE has only milliseconds: subtract the times for microseconds.").labeled();
 
 /// An interval that can have months.
 pub(super) struct Parts {

@@ -4,6 +4,7 @@
 use super::constant_text;
 use crate::compile::notices;
 use crate::compile::session::DialectRules;
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use leat_values::expr::function::{Eval, Function, Returns};
 use leat_values::expr::{Expr, TimeFormat};
@@ -135,7 +136,7 @@ pub(in crate::compile) fn check_patterns(
         if rules.is_strict || invalid.is_some() || (is_date_misread && !rules.errors_are_null) {
             return Err(Error::at(at, invalid.map_or(message, |error| error.0)).expected(meant));
         }
-        notices::add(format!("Warning: {message}. Did you mean {meant}?"));
+        notices::add(Notice::warning(Code::Semantics, format!("{message}. Did you mean {meant}?")));
     } else if rules.is_strict && function.result != Returns::Text {
         note_gaps(&pattern, &tokens);
     }
@@ -153,6 +154,6 @@ fn note_gaps(pattern: &str, tokens: &[String]) {
         (!pattern.contains('[') && "yMdHms".chars().any(is_repeated), "has a field twice, and the last one counts"),
     ];
     for (_, gap) in gaps.iter().filter(|(applies, _)| *applies) {
-        notices::add(format!("Warning: the time pattern '{pattern}' {gap}."));
+        notices::add(Notice::warning(Code::Semantics, format!("the time pattern '{pattern}' {gap}.")));
     }
 }

@@ -8,6 +8,7 @@ use crate::compile::call::function;
 use crate::compile::notices;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use leat_values::expr::Operator::{Add, Divide, Subtract};
 use leat_values::expr::function::{Eval, Parameter, Semantics, find, time_overload};
@@ -165,7 +166,7 @@ fn from_epoch(number: Expr, digits: i64) -> TypedExpr {
 
 pub(super) fn note_nanoseconds(has_nanoseconds: bool) {
     if has_nanoseconds {
-        notices::add("A time has at most microseconds, so nanoseconds are dropped.");
+        notices::add(Notice::new(Code::InexactValue, "A time has at most microseconds, so nanoseconds are dropped."));
     }
 }
 

@@ -8,6 +8,7 @@ use super::precision::{call_for, has_micros, narrowest};
 use super::{call, constant_text, converted};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use crate::sql::walk::function_name;
 use leat_values::SqlState;
@@ -51,9 +52,10 @@ pub(super) fn parse(it: &Call<'_>) -> Result<TypedExpr, Error> {
         ("TO_TIMESTAMP", 1) => {
             let result = if has_micros(&it.arguments[0], rules) { Type::TimestampMicros } else { result };
             if !it.arguments[0].expr.is_constant() {
-                crate::compile::notices::add(
+                crate::compile::notices::add(Notice::new(
+                    Code::InexactValue,
                     "TO_TIMESTAMP(text) keeps only milliseconds: CAST(text AS TIMESTAMP(6)) keeps microseconds.",
-                );
+                ));
             }
             Ok(TypedExpr::new(from_text(text()?, &result, true, rules), result))
         }

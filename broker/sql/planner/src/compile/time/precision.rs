@@ -7,6 +7,7 @@ use super::{call, converted, folded, is_temporal};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::{Dialect, notices};
+use crate::notice::{Code, Notice};
 use leat_values::expr::Expr;
 use leat_values::expr::time::{Interval, MICROS_PER_MS, fraction_digits};
 use leat_values::value::{Type, Value};
@@ -21,7 +22,10 @@ pub(in crate::compile) fn to_millis(time: TypedExpr) -> TypedExpr {
 /// Like [`to_millis`], where the dropped digits can change the result of `operation`.
 pub(super) fn to_millis_for(operation: &str, time: TypedExpr) -> TypedExpr {
     if time.data_type.is_micros() {
-        notices::add(format!("Warning: {operation} has only milliseconds, so it drops the microseconds."));
+        notices::add(Notice::warning(
+            Code::InexactValue,
+            format!("{operation} has only milliseconds, so it drops the microseconds."),
+        ));
     }
     to_millis(time)
 }
@@ -106,8 +110,11 @@ pub(in crate::compile) fn cast_target(
         return to.in_micros();
     }
     if is_any_text && rules.notes_conventions && matches!(to, Type::Timestamp | Type::Time) {
-        notices::add(format!(
-            "Unlike in PostgreSQL and DuckDB, a cast of text to {to} keeps only milliseconds: write {to}(6) or {to}(3)."
+        notices::add(Notice::new(
+            Code::Semantics,
+            format!(
+                "Unlike in PostgreSQL and DuckDB, a cast of text to {to} keeps only milliseconds: write {to}(6) or {to}(3)."
+            ),
         ));
     }
     to.in_millis()
@@ -121,11 +128,17 @@ pub(in crate::compile) fn note_dropped_digits(text: &str, to: &Type) {
         _ => return,
     };
     if fraction_digits(text.as_bytes()) > digits {
-        notices::add(format!("Warning: a {to} has {unit}, so the further digits of a literal are dropped."));
+        notices::add(Notice::warning(
+            Code::InexactValue,
+            format!("a {to} has {unit}, so the further digits of a literal are dropped."),
+        ));
     }
 }
 
 /// Warns of a window whose bounds are the times of its rows.
 pub(in crate::compile) fn note_session_precision() {
-    notices::add("Warning: event time has only milliseconds, so the gaps and bounds of sessions drop microseconds.");
+    notices::add(Notice::warning(
+        Code::InexactValue,
+        "event time has only milliseconds, so the gaps and bounds of sessions drop microseconds.",
+    ));
 }

@@ -9,6 +9,7 @@ use crate::compile::postgresql::{self, ensure_type, internal, pg_type, unmarked}
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, location_of};
+use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use crate::sql::walk::find_all;
 use leat_values::expr::time::DAY_MS;
@@ -108,9 +109,12 @@ pub(in crate::compile) fn note_utc_periods(length_ms: i64, rules: DialectRules) 
     let is_shifted =
         |seconds: i64| (rules.zone.offset_at(seconds) * 1_000).checked_rem(length_ms).is_some_and(|it| it != 0);
     if WINTER_AND_SUMMER_SECONDS.into_iter().any(is_shifted) {
-        crate::compile::notices::add(format!(
-            "Warning: windows and TIME_BUCKET of instants are aligned in UTC, not in {}: use DATE_TRUNC, or give the window a time zone.",
-            rules.zone
+        crate::compile::notices::add(Notice::warning(
+            Code::Semantics,
+            format!(
+                "windows and TIME_BUCKET of instants are aligned in UTC, not in {}: use DATE_TRUNC, or give the window a time zone.",
+                rules.zone
+            ),
         ));
     }
 }

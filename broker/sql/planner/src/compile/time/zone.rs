@@ -8,6 +8,7 @@ use crate::compile::notices;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, location_of};
+use crate::notice::{Code, Notice};
 use crate::sql::walk::{argument_value, function_name, operands};
 use crate::sql::{Error, FromClause, Query, TableKind};
 use leat_values::value::Type;
@@ -154,9 +155,10 @@ pub(super) fn at_time_zone(
     }
     let is_utc = super::constant_text(&zone).is_some_and(|name| name.eq_ignore_ascii_case("UTC"));
     if !is_utc && !is_zoned && !rules.has_postgres_times && !is_cast(source) && !time.expr.is_constant() {
-        notices::add(
+        notices::add(Notice::new(
+            Code::Semantics,
             "AT TIME ZONE takes a column as a local time in that zone, and converts it to UTC. For the other direction, write x::TIMESTAMPTZ AT TIME ZONE.",
-        );
+        ));
     }
     let ms = convert(to_millis(time.clone()), &Type::Timestamp, rules, at)?;
     let name = if is_zoned { "UTC_TO_LOCAL" } else { "LOCAL_TO_UTC" };

@@ -18,6 +18,7 @@ mod search;
 mod semi;
 mod tree;
 
+use crate::notice::{Code, Notice};
 use leat_plan::graph::{Graph, JoinKind, JoinMode, NODES_MAX, Node, NodeId, NodeKind};
 
 use self::join_graph::{JoinGraph, Role};
@@ -118,7 +119,7 @@ pub fn needs_statistics(graph: &Graph) -> bool {
 }
 
 /// A notice for each join without a key, unless a side is constant or has one row.
-pub(super) fn notices(graph: &Graph, statistics: &Statistics) -> Vec<String> {
+pub(super) fn notices(graph: &Graph, statistics: &Statistics) -> Vec<Notice> {
     if !graph.nodes.iter().any(is_nested_loop) {
         return Vec::new();
     }
@@ -129,9 +130,12 @@ pub(super) fn notices(graph: &Graph, statistics: &Statistics) -> Vec<String> {
         // `NOT IN` compares each row with whether its list has nulls, and whether it has other values.
         let is_anti = matches!(&node.kind, NodeKind::Join(join) if join.kind == JoinKind::Anti);
         let (left, right) = (name(node.inputs[0], 1.0)?, name(node.inputs[1], if is_anti { 2.0 } else { 1.0 })?);
-        Some(format!(
-            "The join of {left} and {right} has no key, so it compares every pair of rows, on one partition. An \
+        Some(Notice::new(
+            Code::SlowPlan,
+            format!(
+                "The join of {left} and {right} has no key, so it compares every pair of rows, on one partition. An \
              equality between its sides would avoid that."
+            ),
         ))
     };
     graph.nodes.iter().filter(|node| is_nested_loop(node)).filter_map(notice).collect()

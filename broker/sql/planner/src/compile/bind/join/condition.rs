@@ -8,6 +8,7 @@ use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::{DialectRules, Session};
 use crate::compile::strict;
 use crate::compile::typer::{RowResolver, compile_expr, condition, location_of};
+use crate::notice::{Code, Notice};
 use crate::optimize::conditions::comparable_double;
 use crate::sql::Error;
 use leat_plan::Field;
@@ -179,10 +180,13 @@ impl Condition {
             && a.data_type != b.data_type
             && a.data_type.in_millis() == b.data_type.in_millis()
         {
-            crate::compile::notices::add(format!(
-                "Warning: the join compares the {} '{a_name}' with the {} '{b_name}', so only whole milliseconds match. \
+            crate::compile::notices::add(Notice::warning(
+                Code::InexactValue,
+                format!(
+                    "the join compares the {} '{a_name}' with the {} '{b_name}', so only whole milliseconds match. \
                  DATE_TRUNC('millisecond', ...) drops the microseconds.",
-                a.data_type, b.data_type
+                    a.data_type, b.data_type
+                ),
             ));
         }
         crate::compile::system::align(&mut values, rules, at)?;

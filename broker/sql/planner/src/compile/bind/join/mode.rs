@@ -9,6 +9,7 @@ use crate::compile::bind::relation::{Relation, WindowResults, column_of};
 use crate::compile::bind::{Binder, Changes, Context};
 use crate::compile::catalog::SourceKind;
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
+use crate::notice::{Code, Notice};
 use crate::sql::walk::function_name;
 use crate::sql::{AsOf, Error, Within};
 use leat_plan::graph::{Expiry, Interval, JoinKind, JoinMode, Lookup, Temporal, Wait};
@@ -209,11 +210,12 @@ impl Binder<'_> {
         let Within { before_ms, after_ms, grace_ms } = within;
         let emits_unmatched_eagerly = grace_ms.is_none() && !self.is_batch;
         if emits_unmatched_eagerly && (0..2).any(|side| join.kind.emits_unmatched(side)) {
-            crate::compile::notices::add(
-                "Warning: an outer join without GRACE PERIOD emits a row with nulls if it reads the row before \
+            crate::compile::notices::add(Notice::warning(
+                Code::Semantics,
+                "an outer join without GRACE PERIOD emits a row with nulls if it reads the row before \
                  its match, and the order in which it reads two topics varies. Add GRACE PERIOD after WITHIN to wait \
                  for the match.",
-            );
+            ));
         }
         let default_grace_ms = (DEFAULT_WITHIN_RETENTION_MS - before_ms).saturating_sub(after_ms).max(0);
         Ok(JoinMode::Interval(Interval {

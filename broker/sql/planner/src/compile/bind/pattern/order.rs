@@ -9,6 +9,7 @@ use crate::compile::query::implicit_name;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
+use crate::notice::{Code, Notice};
 use crate::sql::walk::{contains, function_name};
 use crate::sql::{Error, MatchClause};
 use leat_plan::Field;
@@ -102,7 +103,7 @@ impl Binder<'_> {
         } else if plan.within_ms.is_some() || clause.expressions().any(|expr| contains(expr, is_time_call)) {
             let is_number = |it: &TypedExpr| it.data_type == Type::BigInt && !input.time.is_event_time(&it.expr);
             if plan.within_ms.is_some() && first.as_ref().is_some_and(is_number) {
-                self.notice("WITHIN reads the first value of ORDER BY as milliseconds. If it has another unit, order by a TIMESTAMP.".to_owned());
+                self.notice(Notice::new(Code::Semantics, "WITHIN reads the first value of ORDER BY as milliseconds. If it has another unit, order by a TIMESTAMP."));
             }
             plan.time = first.clone().map_or(Ok(None), |first| self.append_millis(input, first, at))?;
         }
