@@ -29,15 +29,16 @@ async fn a_view_writes_only_a_topic_that_was_created_by_or_for_it() {
     fixture.sql.set("wait", "60 s");
     fixture.execute(VOTES).await;
     let view = |name: &str| format!("CREATE VIEW {name} AS SELECT who FROM votes;");
-    for topic in ["used", "prepared"] {
+    for topic in ["used", "prepared", "empty"] {
         create_topic(&fixture, topic, 1).await;
     }
     fixture.send("used", 0, "mine").await;
     let notices = fixture.execute(&["used", "prepared", "later"].map(view).concat()).await.concat();
     assert!(notices.contains("topic used does not belong to the view"), "{notices}");
     create_topic(&fixture, "later", 1).await;
+    fixture.execute("CREATE TEMPORARY VIEW empty AS SELECT who FROM votes;").await;
     read(&fixture.broker.bootstrap(), "prepared", |records| records.len() == 3).await;
-    for (name, record_count) in [("used", 1), ("later", 0)] {
+    for (name, record_count) in [("used", 1), ("later", 0), ("empty", 0)] {
         assert_eq!(fixture.rows(&format!("SELECT * FROM {name};")).await.len(), 3);
         assert_refused(&mut fixture, &format!("PAUSE {name};"), "does not belong to the view").await;
         fixture.execute(&format!("TERMINATE {name}; DROP VIEW {name} DELETE TOPIC;")).await;

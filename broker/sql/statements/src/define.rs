@@ -93,7 +93,10 @@ pub(super) async fn create_view(
         let notice = match views::adopt_topic(pipelines, name).await {
             Ok(()) => Notice::new(
                 Code::Topic,
-                format!("Topic {name} exists, so a pipeline writes the rows of the view to it."),
+                format!(
+                    "Topic {name} exists, so a pipeline writes the rows of the view to it. If it is meant for other \
+                 records, drop the view and choose another name."
+                ),
             ),
             Err(reason) => Notice::new(
                 Code::Topic,

@@ -1,11 +1,12 @@
 //! Decides whether a definition may write an existing topic that merely has its name. A statement
 //! that sets `kafka_topic` has chosen its topic, and is not checked.
 
+use leat_metadata::acl::{Operation, Pattern, Permission, Resource};
 use leat_metadata::{ErrorKind, Image, Topic};
 use leat_planner::compile::Action;
 use leat_planner::notice::{Code, Notice};
-use leat_planner::sql::{Statement, StatementKind};
-use leat_sql_catalog::feeds;
+use leat_planner::sql::{self, Statement, StatementKind};
+use leat_sql_catalog::{feeds, types_of};
 use leat_sql_runtime::Pipelines;
 
 use super::{Failure, topic_rows};
@@ -67,7 +68,7 @@ pub(super) fn is_created_by_namesake(topic: &Topic) -> bool {
 
 /// Checks that the existing topic with the name of a new view was created by that view, or for it:
 /// nothing else writes or declares it.
-pub(super) async fn check_available_to_view(pipelines: &Pipelines, topic: &Topic) -> Result<(), Failure> {
+async fn check_available_to_view(pipelines: &Pipelines, topic: &Topic) -> Result<(), Failure> {
     let image = pipelines.server.image();
     let catalog = pipelines.catalog(&image);
     let is_foreign = !is_created_by_namesake(topic)
@@ -75,6 +76,32 @@ pub(super) async fn check_available_to_view(pipelines: &Pipelines, topic: &Topic
             || image.pipeline_writing_to(topic.id).is_some()
             || has_foreign_records(pipelines, topic).await?);
     if is_foreign { Err(foreign_topic(&topic.name)) } else { Ok(()) }
+}
+
+/// Checks that a new view may start to write the existing topic of its name. A topic without results
+/// does not say what it is for. But nobody prepares one for a temporary view, and ACLs can name its writers.
+pub(super) async fn check_adoption(pipelines: &Pipelines, topic: &Topic) -> Result<(), Failure> {
+    let image = pipelines.server.image();
+    if let Some(view) = image.statement(&topic.name).filter(|_| !image.has_results(topic)) {
+        let parsed = sql::parse_with(&view.text, &types_of(&view.settings))?;
+        let is_temporary = parsed.iter().any(|it| matches!(&it.kind, StatementKind::CreateAs(it) if it.is_temporary));
+        if is_temporary || view.creator.as_ref().is_some_and(|it| has_only_other_writers(&image, topic, &it.principal))
+        {
+            return Err(foreign_topic(&topic.name));
+        }
+    }
+    check_available_to_view(pipelines, topic).await
+}
+
+/// Whether the ACLs for exactly this topic let some users write it, but not `principal`.
+fn has_only_other_writers(image: &Image, topic: &Topic, principal: &str) -> bool {
+    let grants = image.acls().iter().filter(|acl| {
+        (acl.resource, acl.pattern, acl.permission) == (Resource::Topic, Pattern::Literal, Permission::Allow)
+            && *acl.name == *topic.name
+            && matches!(acl.operation, Operation::Write | Operation::All)
+    });
+    let mut writers = grants.map(|acl| &*acl.principal).peekable();
+    writers.peek().is_some() && writers.all(|writer| writer != principal && writer != "User:*")
 }
 
 pub(super) fn foreign_topic(view: &str) -> Failure {

@@ -2,7 +2,8 @@
 
 use leat_client::AclOperation::{Create, Describe, Read, Write};
 use leat_client::{
-    Acl, AclOperation, AclResource, Login, Producer, ProducerRecord, ScramChange, ScramMechanism, SecurityProtocol,
+    Acl, AclOperation, AclResource, Login, NewTopic, Producer, ProducerRecord, ScramChange, ScramMechanism,
+    SecurityProtocol,
 };
 use serde_json::{Value as Json, json};
 
@@ -318,4 +319,17 @@ async fn a_readers_spelling_does_not_block_a_replacement() {
     let wider = declare("`p`", "amount BIGINT, shop STRING", "payroll");
     fixture.run("admin", &wider.replace("CREATE", "CREATE OR REPLACE")).await;
     assert_eq!(fixture.value("admin", r#"SELECT MAX(shop) FROM "p""#).await, "a");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_adopts_an_empty_topic_only_for_the_writer_that_its_acls_name() {
+    let fixture = fixture().await;
+    fixture.allow_own_topics().await;
+    fixture.allow(&[acl_for_ann(Write, "ann_shops")]).await;
+    fixture.admin.create_topic(NewTopic::new("ann_shops")).await.unwrap();
+    for (user, outcome) in [("admin", "does not belong to the view"), ("ann", "a pipeline writes the rows")] {
+        let notices =
+            fixture.run(user, "CREATE VIEW ann_shops AS SELECT shop FROM purchases; DROP VIEW ann_shops").await;
+        assert!(notices.contains(outcome), "{user}: {notices}");
+    }
 }

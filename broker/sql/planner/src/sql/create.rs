@@ -30,7 +30,8 @@ fn index(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
 /// Parses what follows `CREATE`.
 pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
     let or_replace = cursor.consume(&["OR", "REPLACE"]);
-    let has_modifier = cursor.consume(&["SOURCE"]) || cursor.consume(&["TEMPORARY"]) || or_replace;
+    let is_temporary = cursor.consume(&["TEMPORARY"]);
+    let has_modifier = is_temporary || cursor.consume(&["SOURCE"]) || or_replace;
     if cursor.peek_keywords(&["MACRO"]) || cursor.peek_keywords(&["TEMP", "MACRO"]) {
         return Err(super::function::refuse_macro(cursor.location()));
     }
@@ -84,6 +85,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
             kind,
             is_view: keyword == "VIEW" && settings.is_empty() && !is_materialized_view,
             is_materialized_view,
+            is_temporary,
             columns: view_columns,
             if_not_exists,
             or_replace,

@@ -401,6 +401,8 @@ pub struct CreateAs {
     pub is_view: bool,
     /// `CREATE MATERIALIZED VIEW`, which creates a table.
     pub is_materialized_view: bool,
+    /// `TEMPORARY`. It is stored all the same.
+    pub is_temporary: bool,
     /// The names that a view gives its columns; empty for those of the query.
     pub columns: Vec<Identifier>,
     /// `IF NOT EXISTS`: an existing one is left unchanged.

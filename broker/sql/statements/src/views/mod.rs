@@ -139,7 +139,7 @@ pub(super) async fn materialize(pipelines: &Pipelines, name: &str) -> Result<(),
 pub(super) async fn adopt_topic(pipelines: &Pipelines, name: &str) -> Result<(), Failure> {
     let image = pipelines.server.image();
     let topic = crate::topics::require(&image, name)?;
-    ownership::check_available_to_view(pipelines, topic).await?;
+    ownership::check_adoption(pipelines, topic).await?;
     materialize_into(pipelines, name, Some(topic.id)).await
 }
 
