@@ -9,6 +9,7 @@ use super::time;
 use super::typer::{Resolver, compile_expr, location_of};
 use super::{conventions, strict};
 use crate::notice::{Code, Notice};
+use crate::sql::walk::{called_name, quoted_built_in};
 use crate::sql::{Error, ErrorKind};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
@@ -44,6 +45,23 @@ pub(crate) fn is_listed_function(name: &str) -> bool {
         || super::aggregate::is_aggregate(name)
         || super::bind::is_window_function(name)
         || NOT_DETERMINISTIC.contains(&name)
+}
+
+/// Refuses the calls that brokers of release 0.4.0 could not compile in a stored statement.
+pub(super) fn check_edition(expr: &ast::Expr, corrections: &super::Corrections) -> Result<(), Error> {
+    let ast::Expr::Function(call) = expr else { return Ok(()) };
+    let (message, remedy) = if !corrections.has_quoted_calls && quoted_built_in(call).is_some() {
+        (format!("the quoted function name {} needs", call.name), "the name without quotes")
+    } else if !corrections.has_random && super::bind::random::is_call(call) {
+        (
+            format!("{} is not deterministic, and needs a batch query with", called_name(call)),
+            "a hash such as MD5(CAST(id AS VARCHAR))",
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::unsupported(location_of(expr), format!("{message} the latest rules and feature level 6"))
+        .expected(remedy))
 }
 
 /// Returns the arguments of a call; `*` counts as none.
@@ -183,7 +201,7 @@ fn round(
 }
 
 fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
-    let mut name = call.name.to_string().to_uppercase();
+    let mut name = called_name(call);
     if resolver.rules().has_postgres_types
         && let Some(bare) = name.strip_prefix("PG_CATALOG.").filter(|it| postgresql::is_function(it, resolver.rules()))
     {

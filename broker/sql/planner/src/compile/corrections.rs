@@ -153,6 +153,10 @@ pub struct Corrections {
     pub has_ascii_classes: bool,
     /// `CEIL(x, scale)` and `FLOOR(x, scale)` use their scale.
     pub rounds_to_scale: bool,
+    /// A batch query can call `RANDOM()`.
+    pub has_random: bool,
+    /// The name of a built-in function can be quoted.
+    pub has_quoted_calls: bool,
 }
 
 impl Corrections {
@@ -236,6 +240,8 @@ impl Corrections {
 
             has_ascii_classes: revision >= 1,
             rounds_to_scale: revision >= 1,
+            has_random: revision >= 1,
+            has_quoted_calls: revision >= 1,
             converts_encoded_times: revision >= 1,
             accepts_flink_hints: revision >= 1,
         }

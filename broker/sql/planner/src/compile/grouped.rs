@@ -10,7 +10,7 @@ use super::scope::{Scope, TypedExpr};
 use super::session::{DialectRules, Session};
 use super::typer::{RowResolver, compile_expr, condition, location_of};
 use crate::notice::{Code, Notice};
-use crate::sql::walk::{contains, find_all, item_expr};
+use crate::sql::walk::{called_name, contains, find_all, item_expr};
 use crate::sql::{Error, Query, WindowClause};
 use leat_plan::{Aggregate, CivilUnit, Emit, Field, Window};
 use leat_values::SqlState;
@@ -55,7 +55,7 @@ fn has_aggregate(item: &ast::SelectItem) -> bool {
 pub(super) fn contains_aggregate(expr: &ast::Expr) -> bool {
     match expr {
         ast::Expr::Function(call) => {
-            let is_aggregate = super::aggregate::is_aggregate(&call.name.to_string().to_uppercase());
+            let is_aggregate = super::aggregate::is_aggregate(&called_name(call));
             let ast::FunctionArguments::List(list) = &call.args else { return call.over.is_none() && is_aggregate };
             let has_aggregate_argument = list.args.iter().any(|argument| match argument {
                 ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => contains_aggregate(expr),

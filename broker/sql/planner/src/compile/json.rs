@@ -4,6 +4,7 @@
 use super::coerce::cast_to;
 use super::scope::TypedExpr;
 use super::typer::{Resolver, compile_expr};
+use crate::sql::walk::called_name;
 use crate::sql::{Error, parse_type_name};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
@@ -124,5 +125,5 @@ fn path_call(
 
 fn is_json_constructor(expr: &ast::Expr) -> bool {
     let ast::Expr::Function(call) = expr else { return false };
-    ["JSON_OBJECT", "JSON_ARRAY"].iter().any(|name| call.name.to_string().eq_ignore_ascii_case(name))
+    matches!(called_name(call).as_str(), "JSON_OBJECT" | "JSON_ARRAY")
 }

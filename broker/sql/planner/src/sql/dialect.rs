@@ -1,7 +1,6 @@
 //! The `sqlparser` dialect for the syntax that ksqlDB and Flink share.
 
 use super::{operators, predicates};
-use crate::compile::is_listed_function;
 use sqlparser::ast::{
     AccessExpr, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
     FunctionArguments, Ident, ObjectName, Subscript,
@@ -100,9 +99,6 @@ impl Dialect for LeatDialect {
         let Token::Word(word) = &parser.peek_token_ref().token else { return operators::parse_prefix(parser) };
         let (keyword, next) = (word.keyword, &parser.peek_nth_token_ref(1).token);
         match (keyword, next) {
-            (_, Token::LParen) if word.quote_style.is_some() && is_listed_function(&word.value.to_uppercase()) => {
-                Some(parse_quoted_call(parser))
-            }
             _ if word.quote_style.is_some() => None,
             // `user` is a common column name, so it is parsed as an identifier. As a function it
             // would be meaningless, because a pipeline has no user.
@@ -159,12 +155,6 @@ pub(crate) fn balanced_tree(mut operands: Vec<Expr>, op: &BinaryOperator) -> Exp
     }
     let (left, right) = (balanced_tree(operands, op), balanced_tree(right, op));
     Expr::BinaryOp { left: left.into(), op: op.clone(), right: right.into() }
-}
-
-/// Parses `"substring"(x, 2)` as a call without the quotes, which only turn off special syntax.
-fn parse_quoted_call(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
-    let name = Ident { quote_style: None, ..parser.parse_identifier()? };
-    parser.parse_function(ObjectName::from(name))
 }
 
 /// Parses `CAST(x AS type)`. `sqlparser` does not know all types of both dialects, so the type is

@@ -1,8 +1,9 @@
 //! Traverses the expressions that the compiler supports.
 
+use crate::compile::is_listed_function;
 use sqlparser::ast::{
-    AccessExpr, BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,
-    SelectItem, Subscript, WindowType,
+    AccessExpr, BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArguments, SelectItem, Subscript, WindowType,
 };
 
 /// The direct operands of an expression. Those of a subquery are not included.
@@ -212,6 +213,18 @@ pub(crate) fn item_expr(item: &SelectItem) -> Option<&Expr> {
 }
 
 /// The name of a called function, in upper case.
+pub(crate) fn called_name(call: &Function) -> String {
+    quoted_built_in(call).unwrap_or_else(|| call.name.to_string().to_uppercase())
+}
+
+/// The name in a call like `"substring"(x, 2)`, whose quotes only turn off special syntax.
+pub(crate) fn quoted_built_in(call: &Function) -> Option<String> {
+    let parts = || call.name.0.iter().filter_map(|part| part.as_ident());
+    parts().next_back().filter(|it| it.quote_style.is_some() && is_listed_function(&it.value.to_uppercase()))?;
+    Some(Vec::from_iter(parts().map(|it| it.value.to_uppercase())).join("."))
+}
+
+/// The [`called_name`] of an expression that is a call.
 pub(crate) fn function_name(expr: &Expr) -> Option<String> {
-    if let Expr::Function(call) = expr { Some(call.name.to_string().to_uppercase()) } else { None }
+    if let Expr::Function(call) = expr { Some(called_name(call)) } else { None }
 }

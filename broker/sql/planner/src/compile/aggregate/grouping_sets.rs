@@ -4,7 +4,7 @@ use crate::compile::call::arguments;
 use crate::compile::scope::TypedExpr;
 use crate::compile::typer::location_of;
 use crate::sql::Error;
-use crate::sql::walk::function_name;
+use crate::sql::walk::{called_name, function_name};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
@@ -89,7 +89,7 @@ fn sets_of<'a>(element: &'a ast::Expr, exprs: &mut Vec<&'a ast::Expr>) -> Result
             return Ok(vec![1 << index]);
         }
     };
-    let (name, items) = (call.name.to_string().to_uppercase(), arguments(call, at)?);
+    let (name, items) = (called_name(call), arguments(call, at)?);
     if items.is_empty() || call.filter.is_some() || call.over.is_some() {
         return Err(Error::at(at, format!("invalid {name}")).expected(format!("{name} (a, (b, c), ...)")));
     }

@@ -28,6 +28,7 @@ use super::session::DialectRules;
 use super::typer::{Resolver, RowResolver, compile_expr, location_of};
 use crate::optimize::expressions::columns_of;
 use crate::sql::Error;
+use crate::sql::walk::called_name;
 use leat_plan::{Aggregate, AggregateCall, Function, Window};
 use leat_values::SqlState;
 use leat_values::expr::{Comparison, Expr, NumericType, Operator};
@@ -46,7 +47,7 @@ const SHORT_COLLECT_LIMIT: usize = 1_000;
 /// Whether an expression is a valid aggregate call, but not over rows that are updated.
 pub(super) fn needs_final_rows(expr: &ast::Expr, scope: &Scope) -> bool {
     let ast::Expr::Function(call) = expr else { return false };
-    let (name, at) = (call.name.to_string().to_uppercase(), location_of(expr));
+    let (name, at) = (called_name(call), location_of(expr));
     aggregate_call(scope, call, &name, at)
         .is_ok_and(|(call, _)| result::make_retractable(call, &name, scope.rules, at).is_err())
 }

@@ -3,7 +3,7 @@
 
 use crate::compile::bind::expressions;
 use crate::compile::scope::{Scope, TypedExpr};
-use crate::sql::walk::contains;
+use crate::sql::walk::{called_name, contains};
 use crate::sql::walk::{function_name, operands};
 use crate::sql::{Error, Identifier, Query, to_identifier};
 use leat_plan::Field;
@@ -18,7 +18,7 @@ pub(in crate::compile) fn counted_table(call: &ast::Function) -> Option<Identifi
     let FunctionArguments::List(list) = &call.args else { return None };
     let [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name))] = list.args.as_slice() else { return None };
     let [ast::ObjectNamePart::Identifier(table)] = name.0.as_slice() else { return None };
-    let is_count = list.duplicate_treatment.is_none() && call.name.to_string().eq_ignore_ascii_case("COUNT");
+    let is_count = list.duplicate_treatment.is_none() && called_name(call) == "COUNT";
     is_count.then(|| to_identifier(table))
 }
 

@@ -13,6 +13,7 @@ use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::compile::{call, conventions, postgresql};
 use crate::notice::{Code, Notice};
+use crate::sql::walk::called_name;
 use crate::sql::{Error, Query};
 use leat_plan::Field;
 use leat_plan::graph::{Analytic, Exclusion, NodeKind, Reach, WindowBound, WindowCall, WindowFrame, WindowFunction};
@@ -142,7 +143,7 @@ impl Inputs<'_> {
 
     fn call(&mut self, written: &ast::Function, frame: WindowFrame, at: Location) -> Result<CompiledCall, Error> {
         use WindowFunction::{CumeDist, DenseRank, Lag, Lead, NthValue, Ntile, PercentRank, Rank, RowNumber};
-        let name = written.name.to_string().to_uppercase();
+        let name = called_name(written);
         if is_aggregate(&name) {
             return self.aggregate(written, &name, frame, at);
         }
@@ -200,7 +201,7 @@ impl Binder<'_> {
         for &expr in calls {
             let ast::Expr::Function(function @ ast::Function { over: Some(over), .. }) = expr else { continue };
             let (mut spec, exclusion) = resolve_window(query, over, true)?;
-            let counts_rows = match function.name.to_string().to_uppercase().as_str() {
+            let counts_rows = match called_name(function).as_str() {
                 "ROW_NUMBER" | "NTILE" | "LAG" | "LEAD" => true,
                 "NTH_VALUE" if spec.order_by.is_empty() && spec.window_frame.is_none() => {
                     // All rows are peers, so the frame must not depend on an inherited order.

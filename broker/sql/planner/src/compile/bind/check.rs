@@ -6,7 +6,7 @@ use crate::compile::grouped::is_grouped;
 use crate::compile::query::check_clauses;
 use crate::compile::session::Session;
 use crate::compile::typer::location_of;
-use crate::sql::walk::{find_all, item_expr};
+use crate::sql::walk::{called_name, find_all, item_expr};
 use crate::sql::{Error, Hint, HintKind, Query, TableKind, TableReference};
 use sqlparser::ast::{self, Expr, FunctionArguments, SelectItem};
 
@@ -99,9 +99,9 @@ fn replacements(item: &SelectItem) -> Vec<&Expr> {
 /// The part of an expression that the typer does not look at.
 fn unsupported_part(expr: &Expr) -> Option<&'static str> {
     let Expr::Function(call) = expr else { return None };
-    let ast::Function { name, uses_odbc_syntax: _, parameters, args, within_group, filter, null_treatment, over } =
+    let ast::Function { name: _, uses_odbc_syntax: _, parameters, args, within_group, filter, null_treatment, over } =
         call;
-    let name = name.to_string().to_uppercase();
+    let name = called_name(call);
     let is_aggregate = crate::compile::aggregate::is_aggregate(&name);
     let is_distinct = matches!(args, FunctionArguments::List(list) if list.duplicate_treatment.is_some());
     let unsupported = [

@@ -7,7 +7,7 @@ use super::relation::Relation;
 use super::{Binder, Context};
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::typer::{Resolver, location_of};
-use crate::sql::walk::{contains, find_all};
+use crate::sql::walk::{called_name, contains, find_all};
 use crate::sql::{Error, plain_call};
 use leat_plan::graph::{Analytic, NodeKind, WindowCall, WindowFunction};
 use leat_values::expr::Expr;
@@ -18,7 +18,7 @@ use sqlparser::tokenizer::Location;
 
 pub(in crate::compile) fn is_call(call: &ast::Function) -> bool {
     matches!(&call.args, ast::FunctionArguments::List(list) if list.args.is_empty())
-        && matches!(call.name.to_string().to_uppercase().as_str(), "RANDOM" | "RAND")
+        && matches!(called_name(call).as_str(), "RANDOM" | "RAND")
 }
 
 /// Whether an expression is a call that has no value in `scope` yet.

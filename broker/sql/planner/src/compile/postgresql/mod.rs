@@ -43,6 +43,7 @@ use super::session::DialectRules;
 use super::time::{self, is_temporal};
 use super::typer::{Resolver, location_of};
 use crate::sql::Error;
+use crate::sql::walk::called_name;
 
 use sqlparser::ast;
 
@@ -104,7 +105,7 @@ pub(super) fn compile(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<O
         {
             Err(Error::at(at, "a comparison is followed by IN or BETWEEN").expected("parentheses"))
         }
-        ast::Expr::Function(call) => match call.name.to_string().to_uppercase().trim_start_matches("PG_CATALOG.") {
+        ast::Expr::Function(call) => match called_name(call).trim_start_matches("PG_CATALOG.") {
             name if json::is_set_function(name) || (name != "UNNEST" && super::bind::SET_FUNCTIONS.contains(&name)) => {
                 let error = Error::unsupported(at, format!("{name} is not supported here in the postgresql dialect"));
                 Err(error.expected("it in FROM, or in the select list outside of aggregates"))

@@ -11,6 +11,7 @@ use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, constant_string, location_of};
 use crate::sql::Error;
+use crate::sql::walk::called_name;
 use leat_values::SqlState;
 use leat_values::expr::function::time_overload;
 use leat_values::expr::time::{DAY_MS, MICROS_PER_MS, Template, Unit, civil_from_days, days_from_civil};
@@ -107,7 +108,7 @@ pub(in crate::compile) fn compile_call(
         }
         ast::Expr::AtTimeZone { timestamp, time_zone } => at_time_zone(timestamp, time_zone, resolver).map(Some),
         ast::Expr::Function(call) if call.over.is_none() && call.filter.is_none() && !super::is_clock_call(expr) => {
-            let (name, at) = (call.name.to_string().to_uppercase(), location_of(expr));
+            let (name, at) = (called_name(call), location_of(expr));
             if name == "MAKE_TIMESTAMPTZ" && resolver.rules().has_postgres_times {
                 let local = named("MAKE_TIMESTAMP", &arguments(call, at)?, at, resolver)?;
                 return Ok(Some(super::to_instant(local, resolver)));

@@ -7,6 +7,7 @@ use crate::compile::coerce::coerce;
 use crate::compile::scope::TypedExpr;
 use crate::compile::typer::{Resolver, compile_expr};
 use crate::sql::Error;
+use crate::sql::walk::called_name;
 use leat_values::SqlState;
 use leat_values::expr::Operator::{Add, Multiply};
 use leat_values::expr::time::Unit;
@@ -39,7 +40,7 @@ fn quantities(call: &ast::Function) -> Option<Vec<(Unit, &ast::Expr)>> {
 
 /// Whether a call is a `MAKE_INTERVAL` with years or months.
 pub(super) fn has_months(call: &ast::Function) -> bool {
-    call.name.to_string().eq_ignore_ascii_case("MAKE_INTERVAL")
+    called_name(call) == "MAKE_INTERVAL"
         && quantities(call).is_some_and(|all| all.iter().any(|(unit, _)| matches!(unit, Unit::Months(_))))
 }
 

@@ -50,6 +50,7 @@ fn check_size(size: usize, expr: &ast::Expr, rules: DialectRules) -> Result<(), 
 }
 
 fn compile_any_size(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    super::call::check_edition(expr, resolver.rules().corrections)?;
     if let Some(whole) = resolver.compile_whole(expr)? {
         return Ok(whole);
     }
