@@ -3,6 +3,7 @@
 
 use super::ResultColumn;
 use super::aggregate::{GroupResolver, GroupingSets, is_set_list};
+use super::catalog::Definition;
 use super::dependent_keys::add_dependent_keys;
 use super::fields::ResultFields;
 use super::query::{Item, ItemValue};
@@ -434,4 +435,27 @@ fn emit(
         ));
     }
     Ok(emit)
+}
+
+/// Checks that a window's `DESCRIPTOR` names the event time.
+pub(super) fn check_descriptor(query: &Query, definition: &Definition, scope: &Scope) -> Result<(), Error> {
+    let is_session = query.window.as_ref().is_some_and(|it| matches!(it.shape, leat_plan::Window::Session { .. }));
+    if is_session && definition.micros_event_time().is_some() {
+        super::time::note_session_precision();
+    }
+    let Some(WindowClause { descriptor: Some(descriptor), qualifier, .. }) = &query.window else { return Ok(()) };
+    if let Some(qualifier) = qualifier.as_ref().filter(|qualifier| !scope.is_qualifier(qualifier)) {
+        return Err(Error::at(qualifier.at, format!("'{}' matches no source in FROM", qualifier.text)));
+    }
+    match definition.time_column.and_then(|at| definition.columns.get(at)) {
+        Some(time_column) if descriptor.matches(&time_column.name) => Ok(()),
+        Some(time_column) => {
+            let error = Error::at(descriptor.at, format!("'{}' is not the event time", descriptor.text));
+            Err(error.expected(format!("'{}', which WATERMARK FOR names", time_column.name)))
+        }
+        None => {
+            let error = Error::at(descriptor.at, format!("'{}' has no watermark", descriptor.text));
+            Err(error.expected(format!("WATERMARK FOR in the definition of '{}'", definition.name)))
+        }
+    }
 }

@@ -8,6 +8,7 @@ mod assert;
 mod bind;
 mod call;
 mod catalog;
+mod chain;
 mod coerce;
 mod column_namer;
 mod connector;

@@ -3,7 +3,9 @@
 use crate::compile::ResultColumn;
 use crate::compile::catalog::{Definition, SourceKind};
 use crate::compile::fields::ResultFields;
-use crate::compile::grouped::{Grouping, compile_aggregate, keeps_empty_groups, wait_for_session_end};
+use crate::compile::grouped::{
+    Grouping, check_descriptor, compile_aggregate, keeps_empty_groups, wait_for_session_end,
+};
 use crate::compile::output::key_format_of;
 use crate::compile::over::compile_over;
 use crate::compile::query::{Item, check_ungrouped, partition_key, with_source_key_last};
@@ -11,7 +13,7 @@ use crate::compile::scope::Scope;
 use crate::compile::session::Session;
 use crate::compile::typer::RowResolver;
 use crate::notice::Notice;
-use crate::sql::{Error, Query, WindowClause};
+use crate::sql::{Error, Query};
 use leat_plan::{Body, Format};
 use leat_values::expr::Expr;
 
@@ -116,27 +118,4 @@ fn check_append_only(query: &Query, definition: &Definition) -> Result<(), Error
     let at = query.window.as_ref().map_or(query.at, |window| window.at);
     let error = Error::at(at, "this TABLE is not append-only, so it cannot be used with a window, OVER or UNNEST");
     Err(error.expected("a STREAM, or a windowed table, whose final results are read; or CREATE MATERIALIZED VIEW"))
-}
-
-/// Checks that a window's `DESCRIPTOR` names the event time.
-fn check_descriptor(query: &Query, definition: &Definition, scope: &Scope) -> Result<(), Error> {
-    let is_session = query.window.as_ref().is_some_and(|it| matches!(it.shape, leat_plan::Window::Session { .. }));
-    if is_session && definition.micros_event_time().is_some() {
-        crate::compile::time::note_session_precision();
-    }
-    let Some(WindowClause { descriptor: Some(descriptor), qualifier, .. }) = &query.window else { return Ok(()) };
-    if let Some(qualifier) = qualifier.as_ref().filter(|qualifier| !scope.is_qualifier(qualifier)) {
-        return Err(Error::at(qualifier.at, format!("'{}' matches no source in FROM", qualifier.text)));
-    }
-    match definition.time_column.and_then(|at| definition.columns.get(at)) {
-        Some(time_column) if descriptor.matches(&time_column.name) => Ok(()),
-        Some(time_column) => {
-            let error = Error::at(descriptor.at, format!("'{}' is not the event time", descriptor.text));
-            Err(error.expected(format!("'{}', which WATERMARK FOR names", time_column.name)))
-        }
-        None => {
-            let error = Error::at(descriptor.at, format!("'{}' has no watermark", descriptor.text));
-            Err(error.expected(format!("WATERMARK FOR in the definition of '{}'", definition.name)))
-        }
-    }
 }

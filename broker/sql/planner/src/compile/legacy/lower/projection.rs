@@ -5,7 +5,7 @@ use leat_plan::{Column, ColumnOrigin, Field, KeySource, Placement, Plan, Tombsto
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
-use super::{Chain, NULL, append, field, sink};
+use crate::compile::chain::{Chain, NULL, append, field, sink};
 use crate::optimize::expressions::{can_fail, columns_of, deleted_unless};
 
 pub(super) fn pipeline(plan: &Plan) -> Graph {

@@ -5,7 +5,8 @@ use leat_plan::{Body, ColumnOrigin, Field, Plan};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
-use super::{Chain, field, lower, projection};
+use super::{lower, projection};
+use crate::compile::chain::{Chain, field};
 use crate::compile::{ResultColumn, ResultPosition};
 
 /// `selected` has the fields of `columns`. `upstream_join` is the join whose results the plan reads.

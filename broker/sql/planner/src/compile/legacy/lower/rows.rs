@@ -9,8 +9,8 @@ use leat_plan::{AggregateCall, Column, ColumnOrigin, Field, Plan, Source, StartP
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 
-use super::aggregate::{evaluate, evaluate_if, is_not_null, merge, or_null, watermark_filter};
-use super::{Chain, NULL, TRUE, append, field, sink};
+use crate::compile::chain::aggregate::{evaluate, evaluate_if, is_not_null, merge, or_null, watermark_filter};
+use crate::compile::chain::{Chain, NULL, TRUE, append, field, sink};
 use crate::optimize::expressions::{conjunction, deleted_unless};
 
 pub(super) fn table_aggregate(plan: &Plan, aggregate: &leat_plan::Aggregate) -> Graph {

@@ -9,7 +9,7 @@ use leat_values::value::Type;
 use super::{Chain, TRUE, append, field, sink};
 use crate::optimize::expressions::{can_fail, columns_of, conjunction};
 
-pub(super) fn pipeline(plan: &Plan, aggregate: &leat_plan::Aggregate) -> Graph {
+pub(in crate::compile) fn pipeline(plan: &Plan, aggregate: &leat_plan::Aggregate) -> Graph {
     let (mut sink, mut fields) = sink(plan);
     if aggregate.window != Window::None {
         let is_final = Expr::Column(aggregate.keys.len() + 2 + aggregate.calls.len());
@@ -29,7 +29,7 @@ fn results(plan: &Plan, aggregate: &leat_plan::Aggregate, fields: Vec<Field>) ->
 }
 
 /// Appends both phases of an aggregate, whose keys are the first columns, and computes `fields`.
-pub(super) fn merge(mut chain: Chain, partial: Aggregate, fields: Vec<Field>) -> Chain {
+pub(in crate::compile) fn merge(mut chain: Chain, partial: Aggregate, fields: Vec<Field>) -> Chain {
     let mut columns = chain.columns()[..partial.keys.len()].to_vec();
     let exchanged: Vec<_> = columns.iter().cloned().chain([("partial".to_owned(), Type::Bytes)]).collect();
     chain.push(NodeKind::Aggregate(Box::new(partial.clone())), exchanged.clone());
@@ -92,7 +92,7 @@ fn select_input(chain: &mut Chain, plan: &Plan, aggregate: &leat_plan::Aggregate
 
 /// Neither a row that an expression rejects nor a record without elements advances the watermark.
 /// `succeeds` fails for such a row. The scan can evaluate it only if it reads no element.
-pub(super) fn watermark_filter(plan: &Plan, succeeds: Option<Expr>) -> Option<Expr> {
+pub(in crate::compile) fn watermark_filter(plan: &Plan, succeeds: Option<Expr>) -> Option<Expr> {
     let has_elements = |array: &Expr| {
         let is_not_empty = Expr::Distinct(array.clone().into(), Expr::Array(Vec::new()).into());
         Expr::And(is_not_null(array).into(), is_not_empty.into())
@@ -103,21 +103,21 @@ pub(super) fn watermark_filter(plan: &Plan, succeeds: Option<Expr>) -> Option<Ex
 }
 
 /// After an exchange, there is no record that could be rejected.
-pub(super) fn or_null(field: Field) -> Field {
+pub(in crate::compile) fn or_null(field: Field) -> Field {
     if can_fail(&field.expr) { Field { expr: Expr::OrNull(field.expr.into()), ..field } } else { field }
 }
 
-pub(super) fn is_not_null(expr: &Expr) -> Expr {
+pub(in crate::compile) fn is_not_null(expr: &Expr) -> Expr {
     Expr::Not(Expr::IsNull(expr.clone().into()).into())
 }
 
 /// A condition that is true unless it fails as `expr` does; `None` if that cannot fail.
-pub(super) fn evaluate(expr: &Expr) -> Option<Expr> {
+pub(in crate::compile) fn evaluate(expr: &Expr) -> Option<Expr> {
     can_fail(expr).then(|| Expr::Case(vec![(Expr::IsNull(expr.clone().into()), TRUE)], TRUE.into()))
 }
 
 /// Like [`evaluate`], for a filter, and a condition on the rows that pass it.
-pub(super) fn evaluate_if(filter: Option<&Expr>, then: Option<Expr>) -> Option<Expr> {
+pub(in crate::compile) fn evaluate_if(filter: Option<&Expr>, then: Option<Expr>) -> Option<Expr> {
     match (filter, then) {
         (Some(filter), Some(then)) => Some(Expr::Case(vec![(filter.clone(), then)], TRUE.into())),
         (Some(filter), None) => evaluate(filter),
