@@ -153,6 +153,8 @@ pub struct Corrections {
     pub has_ascii_classes: bool,
     /// `CEIL(x, scale)` and `FLOOR(x, scale)` use their scale.
     pub rounds_to_scale: bool,
+    /// `INTERVAL '1.25' SECOND(2, 1)` is rounded to its precision.
+    pub rounds_intervals: bool,
     /// A batch query can call `RANDOM()`.
     pub has_random: bool,
     /// The name of a built-in function can be quoted.
@@ -240,6 +242,7 @@ impl Corrections {
 
             has_ascii_classes: revision >= 1,
             rounds_to_scale: revision >= 1,
+            rounds_intervals: revision >= 1,
             has_random: revision >= 1,
             has_quoted_calls: revision >= 1,
             converts_encoded_times: revision >= 1,

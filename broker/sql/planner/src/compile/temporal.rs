@@ -25,15 +25,18 @@ pub(super) fn add_interval(
     let (ast::Expr::Interval(interval), BinaryOperator::Plus | BinaryOperator::Minus) = (interval_expr, op) else {
         return Ok(None);
     };
-    let (function_name, unit, count) =
-        match (&operand.data_type.in_millis(), interval_months(interval), interval_ms(interval)) {
-            _ if !rules.corrections.has_calendar_arithmetic || rules.has_postgres_times => return Ok(None),
-            (Type::Timestamp, Some(months), _) => ("TIMESTAMPADD", "MONTH", months),
-            (Type::Date, Some(months), _) => ("DATEADD", "MONTH", months),
-            (Type::Date, _, Some(ms)) if ms % DAY_MS == 0 => ("DATEADD", "DAY", ms / DAY_MS),
-            (Type::Time, _, Some(ms)) => ("TIMEADD", "MILLISECOND", ms),
-            _ => return Ok(None),
-        };
+    let ms = match super::time::rounded_literal(interval_expr, rules) {
+        Some(rounded) => rounded.fixed_ms(),
+        None => interval_ms(interval),
+    };
+    let (function_name, unit, count) = match (&operand.data_type.in_millis(), interval_months(interval), ms) {
+        _ if !rules.corrections.has_calendar_arithmetic || rules.has_postgres_times => return Ok(None),
+        (Type::Timestamp, Some(months), _) => ("TIMESTAMPADD", "MONTH", months),
+        (Type::Date, Some(months), _) => ("DATEADD", "MONTH", months),
+        (Type::Date, _, Some(ms)) if ms % DAY_MS == 0 => ("DATEADD", "DAY", ms / DAY_MS),
+        (Type::Time, _, Some(ms)) => ("TIMEADD", "MILLISECOND", ms),
+        _ => return Ok(None),
+    };
     let count = if *op == BinaryOperator::Minus { -count } else { count };
     let count = TypedExpr::new(Expr::Literal(Value::Int(count)), Type::BigInt);
     function(function_name, rules, vec![value(unit), count, operand.clone()], at).map(Some)

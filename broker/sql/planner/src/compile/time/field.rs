@@ -158,8 +158,8 @@ pub(super) fn extract(
     let has_fraction = name == "epoch" || (name == "second" && rules.has_postgres_times);
     let field = if name == "second" && has_fraction { "millisecond" } else { name.as_str() };
     let undefined = |data_type: &Type| Error::at(at, format!("this {data_type} has no field '{written}'"));
-    let literal =
-        interval::literal(source).filter(|_| matches!(source, ast::Expr::Interval(_) | ast::Expr::Cast { .. }));
+    let literal = interval::literal_value(source, rules)
+        .filter(|_| matches!(source, ast::Expr::Interval(_) | ast::Expr::Cast { .. }));
     let value = if let (Some(literal), "day" | "hour") = (literal, field) {
         interval::parts(source, resolver)?;
         int(if field == "day" { literal.days } else { literal.ms / 3_600_000 })

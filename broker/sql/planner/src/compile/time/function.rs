@@ -151,7 +151,7 @@ fn named(name: &str, sources: &[&ast::Expr], at: Location, resolver: &mut dyn Re
             &sources[1..]
         }
         ("TIME_BUCKET", [first, _] | [first, _, _]) | ("DATE_BIN", [first, _, _]) => {
-            width_micros = interval::literal_micros(first);
+            width_micros = interval::literal_micros(first, resolver.rules());
             width = width_micros.is_none().then(|| interval::parts(first, resolver)).transpose()?;
             &sources[1..]
         }

@@ -73,14 +73,36 @@ pub(super) fn literal(expr: &ast::Expr) -> Option<Interval> {
     Interval::parse(&(fields.join(" ") + sign)).filter(|_| is_complete)
 }
 
+/// The value of a literal that has more digits than its precision. A single number after `SECOND` is
+/// that precision in PostgreSQL, whereas in Flink it counts the digits before the point.
+pub(in crate::compile) fn rounded_literal(expr: &ast::Expr, rules: DialectRules) -> Option<Interval> {
+    let interval = match expr {
+        ast::Expr::Interval(interval) if rules.corrections.rounds_intervals => interval,
+        ast::Expr::Nested(inner) => return rounded_literal(inner, rules),
+        ast::Expr::Cast { expr, data_type, .. } if is_interval_type(data_type) => return rounded_literal(expr, rules),
+        _ => return None,
+    };
+    let is_fractional = rules.is_strict && interval.leading_field == Some(ast::DateTimeField::Second);
+    let precision = interval.fractional_seconds_precision.or(interval.leading_precision.filter(|_| is_fractional))?;
+    let (exact, unit) = (literal(expr)?, 10_i64.pow(6_u64.checked_sub(precision)? as u32));
+    let micros = Interval { days: 0, ..exact }.fixed_micros().filter(|micros| micros % unit != 0)?;
+    let micros = micros.checked_add(micros.signum() * unit / 2)? / unit * unit;
+    Some(Interval { ms: micros / MICROS_PER_MS, micros: micros % MICROS_PER_MS, ..exact })
+}
+
+/// Like [`literal`], within its precision.
+pub(super) fn literal_value(expr: &ast::Expr, rules: DialectRules) -> Option<Interval> {
+    rounded_literal(expr, rules).or_else(|| literal(expr))
+}
+
 /// The length of a literal without months and microseconds.
-pub(in crate::compile) fn literal_ms(expr: &ast::Expr) -> Option<i64> {
-    Some(literal(expr).filter(|it| it.months == 0 && it.micros == 0)?.fixed_micros()? / MICROS_PER_MS)
+pub(in crate::compile) fn literal_ms(expr: &ast::Expr, rules: DialectRules) -> Option<i64> {
+    Some(literal_value(expr, rules).filter(|it| it.months == 0 && it.micros == 0)?.fixed_micros()? / MICROS_PER_MS)
 }
 
 /// The length of a literal without months, if it needs microseconds.
-pub(super) fn literal_micros(expr: &ast::Expr) -> Option<i64> {
-    literal(expr).filter(|it| it.months == 0 && it.micros != 0)?.fixed_micros()
+pub(super) fn literal_micros(expr: &ast::Expr, rules: DialectRules) -> Option<i64> {
+    literal_value(expr, rules).filter(|it| it.months == 0 && it.micros != 0)?.fixed_micros()
 }
 
 /// Whether an expression is an interval with months.
@@ -225,7 +247,7 @@ pub(in crate::compile) fn has_interval_parts(expr: &ast::Expr) -> bool {
 pub(in crate::compile) fn interval_text(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
     check_postgres_form(expr, resolver.rules())?;
     let micros = |ms| checked(Operator::Multiply, ms, int(MICROS_PER_MS));
-    let arguments = if let Some(it) = literal(expr) {
+    let arguments = if let Some(it) = literal_value(expr, resolver.rules()) {
         [int(it.months), int(it.days), checked(Operator::Add, micros(int(it.ms)), int(it.micros))]
     } else {
         let Parts { months, ms } = parts(expr, resolver)?;
@@ -277,10 +299,12 @@ pub(in crate::compile) fn interval_value(
     let (at, rules) = (location_of(expr), resolver.rules());
     check_postgres_form(expr, rules)?;
     let ms = match (interval_ms(interval), literal_text(&interval.value), unit_of(interval.leading_field.as_ref())) {
-        (Some(ms), ..) => int(ms),
+        (Some(ms), ..) if rounded_literal(expr, rules).is_none() => int(ms),
         _ if !rules.corrections.has_time_expressions => return Err(invalid(at)),
         _ if has_months(expr) => return Err(months_error(at)),
-        _ if let Some(micros) = literal_micros(expr) => return Ok(TypedExpr::new(int(micros), Type::IntervalMicros)),
+        _ if let Some(micros) = literal_micros(expr, rules) => {
+            return Ok(TypedExpr::new(int(micros), Type::IntervalMicros));
+        }
         (_, None, None) if interval.leading_field.as_ref().is_some_and(|unit| is_microsecond(&unit.to_string())) => {
             let micros = scaled(int(1), compile_expr(&interval.value, resolver)?, at)?;
             return Ok(TypedExpr::new(micros, Type::IntervalMicros));
@@ -295,7 +319,7 @@ pub(in crate::compile) fn interval_value(
             }
             scaled(int(unit), count, at)?
         }
-        _ => int(literal(expr).and_then(Interval::fixed_ms).ok_or_else(|| invalid(at))?),
+        _ => int(literal_value(expr, rules).and_then(Interval::fixed_ms).ok_or_else(|| invalid(at))?),
     };
     Ok(TypedExpr::new(ms, Type::Interval))
 }

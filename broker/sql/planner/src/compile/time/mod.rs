@@ -30,7 +30,7 @@ pub(super) use encoded::{align_encoded, cast_operand};
 pub(super) use function::compile_call;
 pub(super) use interval::{
     compare_with_months, has_interval_parts, interval_text, interval_value, is_month_interval, is_unit_or_months,
-    literal_ms,
+    literal_ms, rounded_literal,
 };
 pub(super) use java_pattern::check_patterns;
 pub(super) use micros::{call_overload, keep_parsed_micros};

@@ -28,7 +28,7 @@ pub(super) fn needs_time(form: &str, at: Location) -> Error {
 
 pub(super) fn within_ms(interval: &ast::Expr, rules: DialectRules) -> Result<i64, Error> {
     let ms = match interval {
-        ast::Expr::Interval(_) => crate::compile::time::literal_ms(interval),
+        ast::Expr::Interval(_) => crate::compile::time::literal_ms(interval, rules),
         _ => parameter_ms(interval, rules),
     };
     ms.filter(|ms| *ms > 0).ok_or_else(|| {
