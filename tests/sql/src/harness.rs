@@ -214,7 +214,7 @@ impl Harness {
                     self.produce(&topic, Record { key, value, timestamp, ..Record::default() })?;
                 }
             }
-            Action::Push { .. } | Action::Query(_) | Action::Pull(_) => return self.run_query(action),
+            Action::Query(_) | Action::Pull(_) => return self.run_query(action),
             Action::AssertRow(assertion) => {
                 let result = self.run_query(assertion.query.clone())?;
                 let has_row =

@@ -2,78 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use leat_formats::{Decoder, RecordInput, object_to_push_json};
+use leat_formats::{Decoder, RecordInput};
 use leat_operators::key_rejection;
+use leat_plan::Field;
 use leat_plan::graph::FatalRows;
-use leat_plan::{Field, Plan};
-use leat_planner::compile::{Action, OPERATORS_SUFFIX, Pull, ResultColumn, ResultPosition};
-use leat_values::logical::LogicalType;
+use leat_planner::compile::{Action, OPERATORS_SUFFIX, Pull};
 use leat_values::value::Value;
 use serde_json::Value as Json;
 
 use crate::harness::{Harness, StatementResult};
-use crate::topic::Record;
-
-/// The topic of a query's results.
-const QUERY_RESULTS_TOPIC: &str = "$query";
 
 impl Harness {
     /// Runs a query of any kind.
     pub(crate) fn run_query(&mut self, query: Action) -> Result<StatementResult, String> {
         match query {
-            Action::Push { plan, upstream_join, columns, limit } => {
-                self.run_push_query(*plan, upstream_join.map(|upstream_join| *upstream_join), &columns, limit)
-            }
             Action::Query(query) => self.run_graph_query(&query),
             Action::Pull(pull) => self.run_pull_query(&pull),
             other => Err(format!("{other:?} is not a query")),
         }
-    }
-
-    /// Runs a push query over all existing records, closes its windows and returns its rows.
-    fn run_push_query(
-        &mut self,
-        mut plan: Plan,
-        upstream_join: Option<Plan>,
-        columns: &[ResultColumn],
-        limit: Option<u64>,
-    ) -> Result<StatementResult, String> {
-        self.topics.retain(|name, _| !name.starts_with(QUERY_RESULTS_TOPIC));
-        let source_topic = upstream_join.as_ref().unwrap_or(&plan).source.topic.clone();
-        let mut pipeline_numbers = Vec::new();
-        if let Some(mut upstream_join) = upstream_join {
-            upstream_join.output.topic = format!("{QUERY_RESULTS_TOPIC}-joined");
-            plan.source.topic.clone_from(&upstream_join.output.topic);
-            pipeline_numbers.push(self.start_pipeline(QUERY_RESULTS_TOPIC, upstream_join)?);
-        }
-        plan.output.topic = QUERY_RESULTS_TOPIC.to_owned();
-        plan.output.partitions = Some(1);
-        let (keys, values) = plan.body.fields();
-        let (keys, values) = (keys.to_vec(), values.to_vec());
-        pipeline_numbers.push(self.start_pipeline(QUERY_RESULTS_TOPIC, plan)?);
-        self.advance_pipeline(&source_topic, pipeline_numbers[0], i64::MAX);
-        self.settle()?;
-        self.running.retain(|running| !pipeline_numbers.contains(&running.pipeline.number));
-        let late_count = self.records(&format!("{QUERY_RESULTS_TOPIC}-late")).len();
-        if late_count > 0 {
-            self.notices.push(format!("{late_count} rows were late for a window."));
-        }
-        let to_row = |record: &Record| -> Option<Vec<Json>> {
-            let convert = |object: &[u8], fields: &[Field]| {
-                object_to_push_json(object, fields.iter().map(|field| (field.name.as_str(), &field.data_type)))
-            };
-            let value = convert(record.value.as_deref()?, &values);
-            let key = convert(record.key.as_deref().unwrap_or_default(), &keys);
-            let cell = |column: &ResultColumn| match column.position {
-                ResultPosition::Key(at) => key.get(at).cloned(),
-                ResultPosition::Value(at) => value.get(at).cloned(),
-            };
-            Some(columns.iter().map(|column| cell(column).unwrap_or(Json::Null)).collect())
-        };
-        let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
-        let rows = self.records(QUERY_RESULTS_TOPIC).iter().filter_map(to_row).take(limit).collect();
-        let columns = columns.iter().map(|it| (it.name.clone(), LogicalType::from(&it.data_type).into()));
-        Ok(StatementResult::rows(columns, rows))
     }
 
     /// Serves a pull query from the latest records of a table.

@@ -161,9 +161,6 @@ pub fn is_view_exposed(auth: AuthContext<'_>, view: &Definition) -> bool {
 /// The topics that a query reads.
 pub fn query_topics(action: &Action) -> Vec<&str> {
     match action {
-        Action::Push { plan, upstream_join, .. } => {
-            upstream_join.iter().chain([plan]).flat_map(|plan| sources(plan.sources())).collect()
-        }
         Action::Query(query) => query.graph.sources().map(|source| source.topic.as_str()).collect(),
         // A view needs permissions on its sources even if its rows come from its topic.
         Action::Pull(pull) if !pull.table.is_pipeline_stats_table() => {
@@ -198,7 +195,7 @@ pub fn audit_entry(action: &Action) -> Option<(&'static str, Vec<&str>)> {
             ("INSERT SELECT", [into.as_str()].into_iter().chain(sources(plan.sources())).collect())
         }
         Action::InsertValues { topic, .. } => ("INSERT VALUES", vec![topic]),
-        Action::Push { .. } | Action::Query(_) | Action::Pull(_) => ("SELECT", query_topics(action)),
+        Action::Query(_) | Action::Pull(_) => ("SELECT", query_topics(action)),
         Action::Print(_) => ("PRINT", query_topics(action)),
         Action::AssertRow(_) => ("ASSERT VALUES", query_topics(action)),
         Action::DefineType { name, already_exists: false, .. } => ("CREATE TYPE", vec![name]),

@@ -85,7 +85,7 @@ pub fn authorize_statement(auth: AuthContext<'_>, catalog: &Catalog, action: &Ac
         Action::DefineView { definition, already_exists: false, .. } => {
             Ok(view_topics(definition).into_iter().try_for_each(|topic| auth.require(Read, topic))?)
         }
-        Action::Push { .. } | Action::Query(_) | Action::Pull(_) | Action::Print(_) | Action::AssertRow(_) => {
+        Action::Query(_) | Action::Pull(_) | Action::Print(_) | Action::AssertRow(_) => {
             Ok(query_topics(action).into_iter().try_for_each(|topic| auth.require(Read, topic))?)
         }
         Action::Assert(assert) if assert.kind == AssertTarget::Topic => Ok(auth.require(Describe, &assert.name)?),

@@ -49,7 +49,7 @@ pub(crate) use kafka::{try_read as read_primitive, write as write_primitive};
 pub(crate) use key_check::KeyCheck;
 pub use lockstep::LANES_MAX;
 pub use object::ObjectReader;
-pub use push_result::{object_to_push_json, to_push_json};
+pub use push_result::to_push_json;
 pub use records::{BATCH_BYTES_MAX, open_records, read_records, utf8_headers};
 pub(crate) use scalar::ReadOptions;
 pub use transcoder::Transcoder;

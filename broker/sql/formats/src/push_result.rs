@@ -29,7 +29,7 @@ pub fn to_push_json(data_type: &Type, value: &Value, timestamps: TimestampFormat
 }
 
 /// Converts the given fields of an encoded JSON object. A missing field is null.
-pub fn object_to_push_json<'a>(object: &[u8], fields: impl Iterator<Item = (&'a str, &'a Type)>) -> Vec<Json> {
+fn object_to_push_json<'a>(object: &[u8], fields: impl Iterator<Item = (&'a str, &'a Type)>) -> Vec<Json> {
     let object: BTreeMap<String, &RawValue> = serde_json::from_slice(object).unwrap_or_default();
     fields.map(|(name, data_type)| object.get(name).map_or(Json::Null, |json| convert(json, data_type))).collect()
 }

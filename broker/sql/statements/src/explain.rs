@@ -40,9 +40,6 @@ pub(super) async fn statement(
         action @ Action::Create { .. } => {
             CreateAs::of(action).map_or_else(Vec::new, |create_as| create_rows(catalog, &create_as, explain.settings))
         }
-        Action::Push { plan, upstream_join, .. } => {
-            upstream_join.iter().chain([&plan]).flat_map(|plan| linear_rows(plan)).collect()
-        }
         Action::Query(query) => graph_rows(&query.graph),
         Action::Insert { plan, .. } => plan_rows(&plan),
         Action::Pull(pull) => pull_rows(&pull),

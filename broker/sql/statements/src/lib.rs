@@ -525,7 +525,7 @@ async fn execute(
                 .map_err(|error| Failure::new(ErrorKind::Invalid, error.to_string()))?;
             boxed(values::insert(pipelines, &topic, records, out)).await
         }
-        Action::Push { .. } | Action::Query(_) | Action::Pull(_) | Action::AssertRow(_) | Action::Print(_) => {
+        Action::Query(_) | Action::Pull(_) | Action::AssertRow(_) | Action::Print(_) => {
             boxed(running_queries::run(pipelines, authorizer, stored, action, until_end, out)).await
         }
         Action::Row { columns, values } if out.client.is_some() => {

@@ -73,7 +73,7 @@ impl<'a> Upstream<'a> {
         let topics = query_topics(action).into_iter().filter_map(|name| Some(image.topic(name)?.id)).collect();
         let is_lookup = matches!(action, Action::Pull(pull) if !pull.key.is_empty());
         let is_continuous = match action {
-            Action::Push { .. } | Action::Query(_) => !query::is_bounded(action, until_end),
+            Action::Query(_) => !query::is_bounded(action, until_end),
             Action::Print(_) => !until_end,
             _ => false,
         };

@@ -6,8 +6,8 @@ use super::session::Session;
 use super::typer::location_of;
 use super::{Action, Compiled};
 use crate::sql::{self, AssertRow, Error, Identifier, StatementKind};
-use leat_formats::{to_json, to_push_json};
-use leat_plan::{ColumnOrigin, StartPosition};
+use leat_formats::to_json;
+use leat_plan::ColumnOrigin;
 use leat_values::value::{Type, Value};
 use serde_json::Value as Json;
 
@@ -56,17 +56,13 @@ pub(super) fn row(assert: &AssertRow, catalog: &Catalog, session: &Session) -> R
         Some(StatementKind::Select(query)) => query,
         _ => return Err(Error::at(assert.source.at, "invalid stream or table name")),
     };
-    let Compiled { action: mut query, .. } =
+    let Compiled { action: query, .. } =
         super::statement::select(&query, catalog, session, true).map_err(at_source_name)?;
-    if let Action::Push { plan, .. } = &mut query {
-        (plan.source.bounded, plan.source.start) = (true, StartPosition::Earliest);
-    }
     let rules = session.rules(definition.dialect);
     let mut expected_row = Vec::new();
     for (at, value) in assert.values.iter().enumerate() {
         let data_type = match &query {
             Action::Pull(pull) => pull.columns.get(at).map(|column| &column.data_type),
-            Action::Push { columns, .. } => columns.get(at).map(|column| &column.data_type),
             Action::Query(query) => query.columns.get(at).map(|(_, data_type)| data_type),
             _ => None,
         };
@@ -117,7 +113,6 @@ fn quoted(name: &str) -> String {
 /// Converts a value to the JSON that the query would return for it.
 fn to_result_json(query: &Action, column: usize, data_type: &Type, value: &Value) -> Json {
     match query {
-        Action::Push { plan, .. } => to_push_json(data_type, value, plan.output.timestamps),
         Action::Query(query) => query.result_types[column].to_json(value, query.timestamps),
         Action::Pull(pull) => pull.result_types[column].to_json(value, None),
         _ => to_json(data_type, value),

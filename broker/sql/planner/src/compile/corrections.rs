@@ -65,8 +65,6 @@ pub struct Corrections {
     pub limits_windows_per_row: bool,
     /// The readers of a pipeline's topic follow its watermark.
     pub forwards_watermarks: bool,
-    /// The key of a result chooses its partition.
-    pub partitions_by_key: bool,
     /// The fields of a key have the order of `PRIMARY KEY`.
     pub orders_key_fields: bool,
     /// A `DATE` can be the event time.
@@ -200,7 +198,6 @@ impl Corrections {
             reads_window_argument_names: version >= 3,
             limits_windows_per_row: version >= 3,
             forwards_watermarks: version >= 3,
-            partitions_by_key: version >= 3,
             orders_key_fields: version >= 3,
             has_date_event_times: version >= 3,
             reads_lossless_json: version >= 3,

@@ -459,3 +459,9 @@ pub(super) fn check_descriptor(query: &Query, definition: &Definition, scope: &S
         }
     }
 }
+
+/// The expressions that an aggregation evaluates for each row.
+pub(super) fn row_expressions(aggregate: &mut Aggregate) -> impl Iterator<Item = &mut Expr> {
+    let operands = aggregate.calls.iter_mut().flat_map(|call| call.argument.iter_mut().chain(&mut call.filter));
+    aggregate.keys.iter_mut().map(|key| &mut key.expr).chain(operands)
+}

@@ -1,10 +1,12 @@
 //! `INSERT INTO ... SELECT`: a query that writes its results to an existing stream or table.
 
-use super::catalog::{Definition, DefinitionColumn};
+use super::ResultColumn;
+use super::catalog::{Definition, DefinitionColumn, Dialect, SourceKind};
+use super::coerce::coerce;
 use super::scope::TypedExpr;
 use super::session::Session;
 use crate::sql::{Error, Identifier, Query};
-use leat_plan::{ColumnOrigin, Field, Output};
+use leat_plan::{Aggregate, ColumnOrigin, Emit, Field, KeySource, Output};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
@@ -12,6 +14,47 @@ use sqlparser::tokenizer::Location;
 
 /// Converts a value to the type of a column.
 type Coercion<'a> = &'a dyn Fn(TypedExpr, &Type, Location) -> Result<Expr, Error>;
+
+/// Rejects results that update earlier ones, unless the target has a key that identifies them.
+pub(super) fn check_target_accepts_updates(
+    aggregate: &Aggregate,
+    target: &Definition,
+    query: &Query,
+) -> Result<(), Error> {
+    let emits_updates = aggregate.emit != Emit::Final;
+    if target.dialect == Dialect::Ksql && (emits_updates || target.kind == SourceKind::Table) {
+        let error = Error::at(query.at, "INSERT INTO a stream does not support aggregation");
+        return Err(error.expected("CREATE TABLE ... AS SELECT, or a window and EMIT FINAL"));
+    }
+    if emits_updates && target.kind == SourceKind::Stream {
+        let error = format!("results of this SELECT replace earlier ones, and '{}' has no primary key", target.name);
+        return Err(
+            Error::at(query.at, error).expected("'connector' = 'upsert-kafka' and PRIMARY KEY (...) NOT ENFORCED")
+        );
+    }
+    Ok(())
+}
+
+/// Gives results the columns and the topic of the target, if their values fit without narrowing.
+/// `names` is the column list of the `INSERT`.
+pub(super) fn match_target(
+    (target, names): (&Definition, &[Identifier]),
+    (key, value): (&mut Vec<Field>, &mut Vec<Field>),
+    columns: &[ResultColumn],
+    output: &mut Output,
+    query: &Query,
+    session: &Session,
+) -> Result<(), Error> {
+    if names.is_empty() && !session.rules(target.dialect).inserts_by_position {
+        match_by_name((key, value), target, query, &coerce)?;
+    } else {
+        let selected = super::fields::selected((key.as_slice(), value.as_slice()), columns);
+        (*key, *value) = match_by_position(&selected, target, names, query, &coerce)?;
+        output.key_source = KeySource::Row;
+    }
+    set_target(output, target, session);
+    Ok(())
+}
 
 /// Makes an output write to the target's topic, in its formats.
 pub(super) fn set_target(output: &mut Output, target: &Definition, session: &Session) {

@@ -178,17 +178,6 @@ pub enum Action {
         /// The records.
         records: Box<NewRecords>,
     },
-    /// A query with a linear plan. A broker runs only the [`Action::Query`] that it is lowered to.
-    Push {
-        /// The plan to run.
-        plan: Box<Plan>,
-        /// For a join with `GROUP BY` or `OVER`: the pipeline that joins and feeds `plan`.
-        upstream_join: Option<Box<Plan>>,
-        /// The result columns, in statement order.
-        columns: Vec<ResultColumn>,
-        /// Maximum number of rows, after which the query ends.
-        limit: Option<u64>,
-    },
     /// A query that runs as a graph, whose results are sent to the client.
     Query(Box<GraphQuery>),
     /// A pull query: served from a table's state.

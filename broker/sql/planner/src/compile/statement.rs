@@ -1,16 +1,15 @@
 //! Compiles each kind of statement.
 
-use super::catalog::{Catalog, Definition, Dialect, SourceKind};
+use super::catalog::{Catalog, Definition, Dialect};
 use super::edition::needs_newer_rules;
 use super::insert::resolve_source;
-use super::query;
 use super::schemas::{self, FormatOptions};
 use super::session::{self, Session};
 use super::source::{Options, define};
 use super::{Action, Compiled, bind, legacy, logical};
 use crate::notice::{Code, Notice};
 use crate::sql::{CreateAs, Error, Identifier, ObjectKind, Query, Statement, StatementKind};
-use leat_plan::{Conventions, Emit, Encoding, Field, Format, KeyWindow, KeyWindowKind, Output, ProtobufNulls};
+use leat_plan::{Conventions, Encoding, Field, Format, KeyWindow, KeyWindowKind, Output, ProtobufNulls};
 use leat_values::SqlState;
 
 /// Compiles a statement against a catalog and a session.
@@ -37,7 +36,7 @@ pub fn compile_until_end(statement: &Statement, catalog: &Catalog, session: &Ses
             kind => action(kind, catalog, session)?,
         };
         // These say when a continuous query emits rows. Those of `notices::add` follow.
-        if matches!(compiled.action, Action::Push { .. } | Action::Query(_)) {
+        if matches!(compiled.action, Action::Query(_)) {
             compiled.notices.clear();
         }
         Ok(compiled)
@@ -92,9 +91,6 @@ fn run_compiler(
 
 fn action(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
     let mut compiled = compile_kind(kind, catalog, session)?;
-    if session.corrections().lowers_linear_plans {
-        legacy::prefer_graph(&mut compiled.action, catalog, &mut compiled.notices);
-    }
     if session.corrections().has_logical_types {
         logical::output::finish(&mut compiled.action, catalog)?;
     }
@@ -443,46 +439,26 @@ pub(super) fn select(
     session: &Session,
     reads_existing_rows: bool,
 ) -> Result<Compiled, Error> {
-    if query.from.is_none() && !session.corrections().uses_binder {
-        query::check_supported(&query::flatten(query)?)?;
-        return bind::client_query(&query.only_items()?, catalog, session, true);
+    if !session.corrections().uses_binder {
+        return legacy::select(query, catalog, session, reads_existing_rows);
     }
-    if session.is_batch_mode() && !session.corrections().uses_binder {
-        return Err(needs_newer_rules(query.at, "'execution.runtime-mode'='batch'"));
+    if bind::is_pull_query(query, catalog, session) {
+        return match super::pull::pull(&query.with_window_clause(), catalog, session) {
+            Ok(action) => Ok(Compiled { action, notices: Vec::new() }),
+            Err(error) => bind::client_query(query, catalog, session, true).map_err(|_| error),
+        };
     }
-    if session.corrections().uses_binder && !bind::is_pull_query(query, catalog, session) {
-        // Without `EMIT`, a window in the ksqlDB dialect is bounded, which only a graph can be.
-        let is_continuous =
-            |source: &Definition| session.rules(source.dialect).is_continuous_by_default && !session.is_batch_mode();
-        let is_unbounded = query.emit.is_some() || query::source_of(query, catalog).is_ok_and(is_continuous);
-        // A linear plan cannot retract the earlier results of a window.
-        let updates_windows = query.emit.is_some_and(|(emit, _)| emit != Emit::Final);
-        let needs_retractions = updates_windows && session.retracts_all() && !reads_existing_rows;
-        if !is_unbounded || needs_retractions || !bind::is_plain_window(query, catalog, session) {
-            let mut compiled = bind::client_query(query, catalog, session, reads_existing_rows)?;
-            if let Action::Query(graph) = &compiled.action
-                && let Some(lookup) = super::pull::without_order(query, catalog, session)
-                && lookup.encoder().columns == graph.encoder().columns
-            {
-                compiled.action = Action::Pull(lookup);
-            }
-            return Ok(compiled);
-        }
+    if let Some(window) = bind::PlainWindow::bind_continuous(query, catalog, session, reads_existing_rows) {
+        return window.select();
     }
-    let query = &query::flatten(query)?;
-    let source = query::source_of(query, catalog)?;
-    if query.emit.is_none() {
-        let supports_pull_query = source.materialized || source.kind == SourceKind::Table;
-        if supports_pull_query && query.window.is_none() && query.join().is_none() {
-            return match super::pull::pull(query, catalog, session) {
-                Err(error) if session.corrections().uses_binder => {
-                    bind::client_query(query, catalog, session, true).map_err(|_| error)
-                }
-                pull => Ok(Compiled { action: pull?, notices: Vec::new() }),
-            };
-        }
+    let mut compiled = bind::client_query(query, catalog, session, reads_existing_rows)?;
+    if let Action::Query(graph) = &compiled.action
+        && let Some(lookup) = super::pull::without_order(query, catalog, session)
+        && lookup.encoder().columns == graph.encoder().columns
+    {
+        compiled.action = Action::Pull(lookup);
     }
-    legacy::select(query, source, catalog, session)
+    Ok(compiled)
 }
 
 pub(super) fn savepoint_error(query: &Query) -> Error {

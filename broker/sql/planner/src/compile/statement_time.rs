@@ -31,7 +31,7 @@ pub fn with_current_time(
 fn runs_once(action: &Action, is_continuous: fn(&Action) -> bool) -> bool {
     match action {
         Action::Explain(explained) => runs_once(&explained.action, is_continuous),
-        Action::Push { .. } | Action::Query(_) => !is_continuous(action),
+        Action::Query(_) => !is_continuous(action),
         action => matches!(action, Action::Pull(_) | Action::Row { .. } | Action::InsertValues { .. }),
     }
 }

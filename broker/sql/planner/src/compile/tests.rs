@@ -47,9 +47,12 @@ fn last(text: &str) -> Compiled {
 fn plan(text: &str) -> Plan {
     match last(text).action {
         Action::Create { plan, .. } | Action::Insert { plan, .. } => Plan::clone(plan.linear().unwrap()),
-        Action::Push { plan, .. } => *plan,
         other => panic!("{other:?}"),
     }
+}
+
+fn first_source(query: &Compiled) -> &Source {
+    query.action.graph().unwrap().sources().next().unwrap()
 }
 
 fn message(text: &str) -> String {
@@ -93,12 +96,10 @@ fn ksql_example_compiles_to_expected_plan() {
 
 #[test]
 fn flink_example_compiles_to_expected_plan() {
-    let compiled = last(&format!(
-        "{ORDERS} SELECT window_start, window_end, product, SUM(amount) as total_amount, COUNT(*) as order_count
+    let query = "SELECT window_start, window_end, product, SUM(amount) as total_amount, COUNT(*) as order_count
          FROM TABLE(TUMBLE(TABLE orders, DESCRIPTOR(order_time), INTERVAL '1' HOURS))
-         GROUP BY window_start, window_end, product"
-    ));
-    let Action::Push { plan, columns, .. } = compiled.action else { panic!() };
+         GROUP BY window_start, window_end, product";
+    let plan = plan(&format!("{ORDERS} CREATE TABLE t AS {query}"));
     let used: Vec<&str> = plan.source.columns.iter().map(|column| column.name.as_str()).collect();
     assert_eq!(used, ["product", "amount", "order_time"]);
     assert_eq!((&plan.source.event_time, plan.source.out_of_orderness_ms), (&Some(Expr::Column(2)), 5_000));
@@ -107,9 +108,9 @@ fn flink_example_compiles_to_expected_plan() {
     let key = [("product", Type::String), ("window_start", Type::Timestamp), ("window_end", Type::Timestamp)];
     assert_eq!(names(&aggregate.key), key);
     assert_eq!(names(&aggregate.value), [("total_amount", Type::Double), ("order_count", Type::BigInt)]);
-    let positions: Vec<_> = columns.iter().map(|column| column.position).collect();
-    use ResultPosition::{Key, Value};
-    assert_eq!(positions, [Key(1), Key(2), Key(0), Value(0), Value(1)]);
+    let Action::Query(query) = last(&format!("{ORDERS} {query}")).action else { panic!() };
+    let columns = Vec::from_iter(query.columns.iter().map(|(name, _)| name.as_str()));
+    assert_eq!(columns, ["window_start", "window_end", "product", "total_amount", "order_count"]);
     let notices = script(ORDERS).unwrap().pop().unwrap().notices;
     assert_eq!(
         Vec::from_iter(notices.iter().map(ToString::to_string)),
@@ -169,8 +170,8 @@ fn windowed_table_is_read_as_its_final_results() {
     ));
     assert!(ksql.source.final_results_only && ksql.source.event_time.is_none());
     assert_eq!(ksql.source.key_format, Format::Json);
-    let push = plan(&format!("{VIEWS}{COUNTS} SELECT * FROM page_view_counts EMIT CHANGES"));
-    assert!(!push.source.final_results_only, "every change is shown");
+    let push = last(&format!("{VIEWS}{COUNTS} SELECT * FROM page_view_counts EMIT CHANGES"));
+    assert!(!first_source(&push).final_results_only, "every change is shown");
     let view = |time: &str| {
         script(&format!(
             "{ORDERS} CREATE VIEW w AS SELECT window_start, window_end, {time}, SUM(amount) AS n
@@ -288,11 +289,11 @@ fn derived_stream_keeps_its_event_time() {
         ))
     };
     let compiled = compile_select("order_time, amount * 2 AS twice").unwrap().pop().unwrap();
-    let Action::Push { plan, .. } = compiled.action else { panic!() };
-    assert_eq!((plan.source.out_of_orderness_ms, &plan.source.event_time), (5_000, &None));
+    let source = first_source(&compiled);
+    assert_eq!((source.out_of_orderness_ms, &source.event_time), (5_000, &None));
     let compiled = compile_select("order_time, SUM(amount) OVER (ORDER BY order_time) AS n").unwrap().pop().unwrap();
-    let Action::Push { plan, .. } = compiled.action else { panic!() };
-    assert_eq!(plan.source.out_of_orderness_ms, 0, "results are in event time order");
+    let source = first_source(&compiled);
+    assert_eq!(source.out_of_orderness_ms, 0, "results are in event time order");
     assert!(compile_select("order_time + INTERVAL '1' HOUR AS order_time").is_err());
 }
 

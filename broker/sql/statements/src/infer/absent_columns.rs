@@ -74,9 +74,6 @@ pub(crate) async fn report(
 
 fn sources_of(action: &Action) -> Vec<&Source> {
     match action {
-        Action::Push { plan, upstream_join, .. } => {
-            upstream_join.iter().chain([plan]).flat_map(|plan| plan.sources()).collect()
-        }
         Action::Query(query) => query.graph.sources().collect(),
         Action::Create { plan, upstream_join, already_exists: false, .. } => {
             upstream_join.iter().flat_map(|join| join.0.sources()).chain(plan.sources()).collect()

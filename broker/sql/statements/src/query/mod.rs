@@ -61,7 +61,6 @@ impl Options {
 /// Whether a query ends by itself, other than by `LIMIT`.
 pub(super) fn is_bounded(query: &Action, until_end: bool) -> bool {
     match query {
-        Action::Push { plan, upstream_join, .. } => until_end || upstream_join.as_ref().unwrap_or(plan).source.bounded,
         Action::Query(query) => until_end || graph::is_bounded(query),
         _ => false,
     }
@@ -69,7 +68,7 @@ pub(super) fn is_bounded(query: &Action, until_end: bool) -> bool {
 
 /// Whether an action is a query that runs until its client disconnects.
 pub(super) fn is_continuous(action: &Action) -> bool {
-    matches!(action, Action::Push { .. } | Action::Query(_)) && !is_bounded(action, false)
+    matches!(action, Action::Query(_)) && !is_bounded(action, false)
 }
 
 /// Runs an `Action::Query`.

@@ -114,7 +114,6 @@ pub(super) async fn materialize_for(
 fn scanned_views<'a>(catalog: &Catalog, action: &'a Action) -> Vec<&'a str> {
     let sources: Vec<&Source> = match action {
         Action::Create { plan, already_exists: false, .. } | Action::Insert { plan, .. } => plan.sources().collect(),
-        Action::Push { plan, .. } => plan.sources().collect(),
         Action::Query(query) => query.graph.sources().collect(),
         _ => Vec::new(),
     };

@@ -4,7 +4,7 @@ use super::check::{has_unnest, projected_source};
 use super::from::check_name_count;
 use super::relation::{Record, Selection, column_of};
 use super::sink::{copies_records, holds_null_key};
-use super::{Binder, Changes, is_plain_window};
+use super::{Binder, Changes, PlainWindow};
 use crate::compile::catalog::{Catalog, Definition};
 use crate::compile::grouped::is_grouped;
 use crate::compile::output::topic_definition;
@@ -12,7 +12,7 @@ use crate::compile::session::{MATERIALIZED_SETTING, Session};
 use crate::compile::source::Options;
 use crate::compile::statement::{ResultWindow, check_no_limit, configure_output, existing};
 use crate::compile::windowed_source::key_window_kind;
-use crate::compile::{Action, Compiled, View};
+use crate::compile::{Action, Compiled, View, legacy};
 use crate::notice::{Code, Notice};
 use crate::optimize::unique_keys;
 use crate::sql::{CreateAs, Error, ObjectKind, TableKind};
@@ -36,15 +36,19 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
     if query.order_by.is_empty() {
         check_no_limit(query)?;
     }
-    if has_pipeline && create.columns.is_empty() && is_plain_window(query, catalog, session) {
-        let mut compiled = crate::compile::legacy::create(create, catalog, session)?;
-        if let Action::Create { definition, .. } = &mut compiled.action {
-            definition.view = view(query.source().and_then(|name| catalog.find(name)).cloned().into_iter().collect());
-        }
-        // Only the binder can hide a key.
-        if !(session.corrections().hides_keys && has_shadowed_key(&compiled.action)) {
-            return Ok(compiled);
-        }
+    let action = |plan, definition| {
+        let has_start_position = query.start.is_some();
+        Action::Create { plan, definition, already_exists, replaces, has_start_position, upstream_join: None }
+    };
+    if has_pipeline
+        && create.columns.is_empty()
+        && let Some(mut window) = PlainWindow::bind(query, catalog, session)
+        && !(session.corrections().hides_keys && window.has_shadowed_key())
+    {
+        let definition =
+            Definition { view: view(vec![window.source.clone()]), ..window.define_output(create, session)? };
+        let (plan, notices) = legacy::window_plan(window, session);
+        return Ok(Compiled { action: action(plan, definition), notices });
     }
     let missing_key = if has_pipeline { MissingKey::Refused } else { MissingKey::Allowed };
     let bound = super::insert::with_lookup_fallback(query, Changes::Allowed, |changes| {
@@ -95,16 +99,7 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
     }
     binder.write(selection, output)?;
     let (graph, notices) = binder.finish(false)?;
-    let (plan, has_start_position) = (graph.into(), query.start.is_some());
-    let action = Action::Create { plan, definition, already_exists, replaces, has_start_position, upstream_join: None };
-    Ok(Compiled { action, notices })
-}
-
-fn has_shadowed_key(action: &Action) -> bool {
-    let Action::Create { plan, .. } = action else { return false };
-    let Some((key, value)) = plan.linear().map(|plan| plan.body.fields()) else { return false };
-    // The last two fields are the window's bounds.
-    key.iter().rev().skip(2).any(|field| super::hidden_key::is_shadowed(field, value))
+    Ok(Compiled { action: action(graph.into(), definition), notices })
 }
 
 /// What happens to changing results that no selected columns identify.

@@ -3,16 +3,15 @@
 use super::check::{is_flat, projected_source};
 use super::relation::{Record, Selection};
 use super::sink::copies_records;
-use super::{Binder, Changes, is_plain_window};
+use super::{Binder, Changes, PlainWindow};
 use crate::compile::catalog::{Catalog, Definition, Dialect, SourceKind};
 use crate::compile::coerce::coerce_narrowing;
 use crate::compile::insert::resolve_target;
 use crate::compile::insert_select::{match_by_name, match_by_position, set_target};
 use crate::compile::session::Session;
 use crate::compile::typer::RowResolver;
-use crate::compile::{Action, Compiled, ConnectorKind};
+use crate::compile::{Action, Compiled, ConnectorKind, legacy};
 use crate::sql::{Error, Identifier, Query};
-use leat_plan::{Body, Emit};
 use leat_values::expr::Expr;
 use leat_values::postgres::PgType;
 use leat_values::value::Type;
@@ -30,11 +29,11 @@ pub(in crate::compile) fn insert(
         && !target.is_changelog()
         && target.connector.is_none()
         && target.row_checks().is_empty()
-        && is_plain_window(query, catalog, session)
-        && let Ok(compiled) = crate::compile::legacy::insert(into, columns, query, catalog, session)
-        && replaces_own_results(&compiled.action)
+        && let Some(window) = PlainWindow::bind(query, catalog, session)
+        && let Some(window) = window.with_target(target, columns, session)
     {
-        return Ok(compiled);
+        let (plan, notices) = legacy::window_plan(window, session);
+        return Ok(Compiled { action: Action::Insert { plan, into: target.name.clone() }, notices });
     }
     let is_stream = target.kind == SourceKind::Stream;
     let source = projected_source(query, catalog).filter(|_| !target.is_changelog());
@@ -138,17 +137,6 @@ pub(super) fn with_lookup_fallback<T>(
         true => bind(Changes::Refused).map_err(|_| error),
         false => Err(error),
     })
-}
-
-/// Whether each result of a plain window is final, or has a record key that only later results of
-/// its group have too. Only a graph can delete the record of a key that changes.
-fn replaces_own_results(action: &Action) -> bool {
-    let Action::Insert { plan, .. } = action else { return false };
-    let Some(Body::Aggregate(aggregate)) = plan.linear().map(|plan| &plan.body) else { return false };
-    let group_columns = 0..aggregate.keys.len() + 2;
-    (aggregate.emit == Emit::Final && aggregate.retention_ms.is_none())
-        || (aggregate.key.len() == group_columns.len()
-            && group_columns.into_iter().all(|column| aggregate.key.iter().any(|key| key.expr == Expr::Column(column))))
 }
 
 /// Replaces the fields of the results by the target's.

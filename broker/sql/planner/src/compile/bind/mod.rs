@@ -31,6 +31,7 @@ mod order;
 mod over;
 mod partition_totals;
 mod pattern;
+mod plain_window;
 pub(super) mod random;
 mod rank;
 mod recursion;
@@ -61,17 +62,18 @@ pub(super) use group::is_aggregate_call;
 pub(super) use insert::insert;
 pub(super) use order::sort_key;
 pub(super) use pattern::is_pattern_function;
+pub(super) use plain_window::PlainWindow;
 pub(super) use set_functions::SET_FUNCTIONS;
 pub(super) use subquery::is_subquery;
 
 use self::scan::ScanSite;
 use self::subquery::{Attempts, Enclosing};
-use super::catalog::{Catalog, Definition, SourceKind};
+use super::catalog::{Catalog, Definition};
 use super::logical::lineage::Lineage;
 use super::session::Session;
 use crate::notice::{Code, Notice};
 use crate::optimize::{self, Options};
-use crate::sql::{CommonTable, Error, Query};
+use crate::sql::{CommonTable, Error};
 use leat_plan::graph::{Graph, NODES_MAX, Node, NodeId, NodeKind};
 use leat_plan::{Emit, StartPosition};
 use leat_values::SqlState;
@@ -327,23 +329,4 @@ impl<'a> Binder<'a> {
             self.notices,
         ))
     }
-}
-
-/// Whether a query is a plain window: one aggregation by windows directly over a stream, or over
-/// the final results of a windowed table. It is lowered from its linear plan, which keeps its records.
-pub(super) fn is_plain_window(query: &Query, catalog: &Catalog, session: &Session) -> bool {
-    let Some(source) = check::flat_source(query, catalog) else { return false };
-    let is_append_only = source.kind == SourceKind::Stream || source.has_final_results();
-    let regroups_sessions = sessions::regroups_sessions(query, session);
-    let query = query.with_window_clause();
-    is_append_only
-        && !regroups_sessions
-        && source.view.is_none()
-        && source.row_checks().is_empty()
-        && session.rules(source.dialect).dialect == source.dialect
-        && query.joins().is_empty()
-        && query.window.is_some()
-        && !query.has_over
-        && !check::has_hints(&query, session)
-        && super::legacy::plan(&query, catalog, session).is_ok()
 }

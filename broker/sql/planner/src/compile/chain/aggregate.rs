@@ -1,30 +1,33 @@
-//! Lowers the aggregation of a stream. Its keys and calls keep their order, and each group its
-//! partition of the internal topic.
+//! The aggregation of a stream. Its keys and calls keep their order, which stored state depends on.
+//!
+//! ```text
+//!   [scan > unnest > calc > partial] ==> [final > calc > sink]
+//! ```
 
 use leat_plan::graph::{Aggregate, AggregateWindow, Distribution, Graph, NodeKind, Phase, StageKind};
-use leat_plan::{AggregateCall, Field, Plan, Window};
+use leat_plan::{AggregateCall, Field, Output, Window};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
-use super::{Chain, TRUE, append, field, sink};
+use super::{Chain, Input, TRUE, append, field, sink};
 use crate::optimize::expressions::{can_fail, columns_of, conjunction};
 
-pub(in crate::compile) fn pipeline(plan: &Plan, aggregate: &leat_plan::Aggregate) -> Graph {
-    let (mut sink, mut fields) = sink(plan);
+pub(in crate::compile) fn pipeline(input: &Input, aggregate: &leat_plan::Aggregate, output: &Output) -> Graph {
+    let (mut sink, mut fields) = sink(output, (&aggregate.key, &aggregate.value), aggregate.window != Window::None);
     if aggregate.window != Window::None {
         let is_final = Expr::Column(aggregate.keys.len() + 2 + aggregate.calls.len());
         sink.is_final = Some(append(&mut fields, field("is_final", Type::Boolean, is_final)));
     }
-    Graph { reconciles_tables: true, ..results(plan, aggregate, fields).write(sink) }
+    Graph { reconciles_tables: true, ..results(input, aggregate, fields).write(sink) }
 }
 
 /// Aggregates the rows, and computes these fields of each group row.
-fn results(plan: &Plan, aggregate: &leat_plan::Aggregate, fields: Vec<Field>) -> Chain {
+fn results(input: &Input, aggregate: &leat_plan::Aggregate, fields: Vec<Field>) -> Chain {
     let keys = aggregate.keys.iter().filter_map(|key| evaluate(&key.expr));
     let all = keys.chain(aggregate.calls.iter().filter_map(evaluate_call)).collect();
-    let succeeds = evaluate_if(plan.filter.as_ref(), conjunction(all));
-    let mut chain = Chain::scan(plan, Vec::new(), watermark_filter(plan, succeeds));
-    let partial = select_input(&mut chain, plan, aggregate);
+    let succeeds = evaluate_if(input.filter.as_ref(), conjunction(all));
+    let mut chain = Chain::scan(input, Vec::new(), watermark_filter(input, succeeds));
+    let partial = select_input(&mut chain, input, aggregate);
     merge(chain, partial, fields)
 }
 
@@ -48,9 +51,9 @@ pub(in crate::compile) fn merge(mut chain: Chain, partial: Aggregate, fields: Ve
 
 /// Filters the rows, and keeps their keys, the columns that the calls read, and their time. Returns
 /// the partial phase that reads these.
-fn select_input(chain: &mut Chain, plan: &Plan, aggregate: &leat_plan::Aggregate) -> Aggregate {
-    let mut filters = Vec::from_iter(plan.filter.clone());
-    if plan.source.drops_null_keys {
+fn select_input(chain: &mut Chain, input: &Input, aggregate: &leat_plan::Aggregate) -> Aggregate {
+    let mut filters = Vec::from_iter(input.filter.clone());
+    if input.source.drops_null_keys {
         // A failing argument rejects even a row that belongs to no group.
         filters.extend(aggregate.calls.iter().filter_map(evaluate_call));
         filters.extend(aggregate.keys.iter().map(|key| is_not_null(&key.expr)));
@@ -92,13 +95,13 @@ fn select_input(chain: &mut Chain, plan: &Plan, aggregate: &leat_plan::Aggregate
 
 /// Neither a row that an expression rejects nor a record without elements advances the watermark.
 /// `succeeds` fails for such a row. The scan can evaluate it only if it reads no element.
-pub(in crate::compile) fn watermark_filter(plan: &Plan, succeeds: Option<Expr>) -> Option<Expr> {
+pub(in crate::compile) fn watermark_filter(input: &Input, succeeds: Option<Expr>) -> Option<Expr> {
     let has_elements = |array: &Expr| {
         let is_not_empty = Expr::Distinct(array.clone().into(), Expr::Array(Vec::new()).into());
         Expr::And(is_not_null(array).into(), is_not_empty.into())
     };
-    let has_rows = plan.explode.iter().map(has_elements).reduce(|a, b| Expr::Or(a.into(), b.into()));
-    let succeeds = succeeds.filter(|it| columns_of(it).iter().all(|&column| column < plan.source.columns.len()));
+    let has_rows = input.explode.iter().map(has_elements).reduce(|a, b| Expr::Or(a.into(), b.into()));
+    let succeeds = succeeds.filter(|it| columns_of(it).iter().all(|&column| column < input.source.columns.len()));
     conjunction(has_rows.into_iter().chain(succeeds).collect())
 }
 

@@ -3,44 +3,56 @@
 
 pub(super) mod aggregate;
 
+use super::logical::lineage::Lineage;
+use super::{Action, Definition, GraphQuery, ResultColumn, ResultPosition};
 use crate::optimize::expressions::substitute;
-use leat_plan::graph::{Calc, Graph, Node, NodeKind, Scan, Sink, SinkField, SinkKey, StageKind, Unnest};
-use leat_plan::{Column, Field, Output, Plan};
+use leat_plan::graph::{Calc, FatalRows, Graph, Node, NodeKind, Scan, Sink, SinkField, SinkKey, StageKind, Unnest};
+use leat_plan::{Column, Field, Output, Source, TimestampFormat};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 
 pub(super) const TRUE: Expr = Expr::Literal(Value::Bool(true));
 pub(super) const NULL: Expr = Expr::Literal(Value::Null);
 
+/// The rows that a chain reads. A *row* has the columns of the source, then an element of each array.
+#[derive(Debug, Clone)]
+pub(super) struct Input {
+    pub(super) source: Source,
+    /// The arrays of `EXPLODE` or `UNNEST`.
+    pub(super) explode: Vec<Expr>,
+    /// `WHERE`, over the row.
+    pub(super) filter: Option<Expr>,
+}
+
 /// A graph in which each node reads the one before it.
 pub(super) struct Chain {
     pub(super) graph: Graph,
-    /// Where the columns of the plan's row are, after the scan and any `Unnest`.
+    /// Where the columns of the input's row are, after the scan and any `Unnest`.
     pub(super) row: Vec<Expr>,
     /// The column of the event time there.
     pub(super) time: usize,
 }
 
 impl Chain {
-    /// Reads the plan's rows. `metadata` follows the columns of its source.
-    pub(super) fn scan(plan: &Plan, metadata: Vec<Column>, watermark_filter: Option<Expr>) -> Chain {
-        let mut source = plan.source.clone();
+    /// Reads the input's rows. `metadata` follows the columns of its source.
+    pub(super) fn scan(input: &Input, metadata: Vec<Column>, watermark_filter: Option<Expr>) -> Chain {
+        let mut source = input.source.clone();
         let row = (0..source.columns.len()).map(Expr::Column).collect();
         source.columns.extend(metadata);
         let mut columns: Vec<_> = source.columns.iter().map(|it| (it.name.clone(), it.data_type.clone())).collect();
-        // Of the dialects that have linear plans, exactly the strict ones read exact numbers.
+        // A chain has the dialect of its source, and exactly the strict ones read exact numbers.
         let is_strict = source.exact_numbers;
         let graph = Graph { stages: vec![StageKind::Source(0)], is_lowered: true, is_strict, ..Graph::default() };
         let mut chain = Chain { graph, row, time: columns.len() };
         columns.push(("event_time".to_owned(), Type::BigInt));
         chain.push(NodeKind::Scan(Box::new(Scan { source, rejects_future: true, watermark_filter })), columns);
-        if !plan.explode.is_empty() {
-            chain.unnest(&plan.explode);
+        if !input.explode.is_empty() {
+            chain.unnest(&input.explode);
         }
         chain
     }
 
-    /// A linear plan does not have the types of the elements, and no operator needs them.
+    /// No operator needs the types of the elements.
     fn unnest(&mut self, arrays: &[Expr]) {
         let (first, end) = (self.columns().len(), self.columns().len() + arrays.len());
         let array = |expr: &Expr| field("array", Type::Array(Type::Null.into()), expr.clone());
@@ -69,6 +81,47 @@ impl Chain {
         self.graph
     }
 
+    /// Reopens the graph of a pipeline. The first columns are the key and the value of its results.
+    pub(super) fn without_sink(mut graph: Graph) -> Chain {
+        graph.nodes.pop();
+        Chain { graph, row: Vec::new(), time: 0 }
+    }
+
+    /// Puts a key and a value into the order of the `SELECT`.
+    pub(super) fn select(mut self, columns: &[ResultColumn], key_count: usize) -> Chain {
+        let select = |column: &ResultColumn| match column.position {
+            ResultPosition::Key(index) => self.column(index),
+            ResultPosition::Value(index) => self.column(key_count + index),
+        };
+        let fields = columns.iter().map(select).collect();
+        self.calc(Vec::new(), fields);
+        self
+    }
+
+    /// Sends each new row to the client. The first columns are the `selected` ones.
+    pub(super) fn collect(
+        mut self,
+        selected: Vec<Field>,
+        lineage: &Lineage,
+        source: &Definition,
+        limit: Option<u64>,
+    ) -> Action {
+        self.push(NodeKind::Collect, self.columns().to_vec());
+        let is_bounded = self.graph.sources().next().is_some_and(|source| source.bounded);
+        Action::Query(Box::new(GraphQuery {
+            fatal_rows: FatalRows::None,
+            graph: self.graph,
+            result_types: selected.iter().map(|field| lineage.type_of(field).into()).collect(),
+            columns: selected.into_iter().map(|field| (field.name, field.data_type)).collect(),
+            limit,
+            is_bounded,
+            shows_retractions: false,
+            client_order: Vec::new(),
+            is_analyzed: false,
+            timestamps: Some(if source.dialect.is_standard() { TimestampFormat::Sql } else { source.timestamps }),
+        }))
+    }
+
     pub(super) fn columns(&self) -> &[(String, Type)] {
         self.graph.nodes.last().map_or(&[], |node| &node.columns)
     }
@@ -78,7 +131,7 @@ impl Chain {
         field(name, data_type.clone(), Expr::Column(column))
     }
 
-    /// Renumbers an expression over the plan's row.
+    /// Renumbers an expression over the input's row.
     pub(super) fn expr(&self, expr: &Expr) -> Expr {
         let mut expr = expr.clone();
         substitute(&mut expr, &self.row);
@@ -100,19 +153,22 @@ pub(super) fn append(fields: &mut Vec<Field>, field: Field) -> usize {
     fields.len() - 1
 }
 
-/// A sink for the plan's output, and its input: the key, the value, and any timestamp.
-pub(super) fn sink(plan: &Plan) -> (Sink, Vec<Field>) {
-    let (key, value) = plan.body.fields();
+/// A sink for an output, and its input: the key, the value, and any timestamp.
+pub(super) fn sink(
+    output: &Output,
+    (key, value): (&[Field], &[Field]),
+    forwards_watermark: bool,
+) -> (Sink, Vec<Field>) {
     let mut fields = [key, value].concat();
     let mut named = fields.iter().enumerate().map(|(column, it)| SinkField { name: it.name.clone(), column });
     let key = named.by_ref().take(key.len()).collect();
     let value = named.collect();
-    let timestamp = plan.output.time.clone().map(|mut time| {
+    let timestamp = output.time.clone().map(|mut time| {
         substitute(&mut time, &Vec::from_iter(fields.iter().map(|field| field.expr.clone())));
         append(&mut fields, field("timestamp", Type::BigInt, time))
     });
     let sink = Sink {
-        output: Output { time: None, ..plan.output.clone() },
+        output: Output { time: None, ..output.clone() },
         key: SinkKey::Fields { fields: key, unless_null: None, is_windowed: false },
         value,
         deleted: None,
@@ -120,7 +176,7 @@ pub(super) fn sink(plan: &Plan) -> (Sink, Vec<Field>) {
         is_final: None,
         timestamp,
         column_types: None,
-        forwards_watermark: plan.body.output_watermark(0).is_some(),
+        forwards_watermark,
     };
     (sink, fields)
 }

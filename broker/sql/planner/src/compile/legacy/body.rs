@@ -3,9 +3,7 @@
 use crate::compile::ResultColumn;
 use crate::compile::catalog::{Definition, SourceKind};
 use crate::compile::fields::ResultFields;
-use crate::compile::grouped::{
-    Grouping, check_descriptor, compile_aggregate, keeps_empty_groups, wait_for_session_end,
-};
+use crate::compile::grouped::{Grouping, check_descriptor, compile_aggregate, keeps_empty_groups};
 use crate::compile::output::key_format_of;
 use crate::compile::over::compile_over;
 use crate::compile::query::{Item, check_ungrouped, partition_key, with_source_key_last};
@@ -67,9 +65,6 @@ pub(super) fn aggregate(
     else {
         return Err(Error::at(query.at, "grouping sets need an operator graph"));
     };
-    if session.corrections().forwards_watermarks && definition.watermark_from_writer {
-        wait_for_session_end(&mut aggregate);
-    }
     if is_over_table && !keeps_empty_groups(&aggregate, scope.rules) {
         let has_rows = crate::compile::aggregate::has_rows(&mut aggregate);
         aggregate.having = Some(match aggregate.having {

@@ -13,7 +13,7 @@ use crate::compile::statement::{ResultWindow, check_no_limit, configure_output, 
 use crate::compile::windowed_source::key_window_kind;
 use crate::compile::{Action, Compiled};
 use crate::sql::{CreateAs, Error, ObjectKind, Query};
-use leat_plan::{Body, Placement, Plan, TombstonePolicy};
+use leat_plan::{Body, Plan, TombstonePolicy};
 
 /// Compiles `CREATE ... AS` to a linear plan.
 pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
@@ -50,12 +50,10 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
         .zip(intermediate)
         .map(|(upstream_join, intermediate)| Box::new((upstream_join.plan, intermediate)));
     let retention_ms = Options(&create.settings).number("retention_ms")?;
-    let watermark_from_writer = session.corrections().forwards_watermarks && planned.plan.output.time.is_none();
-    let mut definition =
-        Definition { retention_ms, watermark_from_writer, ..output_definition(&planned, source.dialect, replicas) };
+    let mut definition = Definition { retention_ms, ..output_definition(&planned, source.dialect, replicas) };
     definition.inherit_types(planned.plan.body.fields(), &Lineage::of_plan(&planned.plan, source), &[source], session);
     let has_start_position = create.query.start.is_some();
-    let plan = planned.plan.into();
+    let plan = super::engine::choose(planned.plan, session, &mut planned.notices);
     let action = Action::Create { plan, definition, already_exists, replaces, has_start_position, upstream_join };
     Ok(Compiled { action, notices: planned.notices })
 }
@@ -81,9 +79,6 @@ fn output(
     }
     let Plan { output, body, .. } = &mut planned.plan;
     output.is_table = create.kind == ObjectKind::Table && (is_table_projection || matches!(body, Body::Aggregate(_)));
-    if session.corrections().partitions_by_key {
-        output.placement = Placement::GroupKey;
-    }
     let kind = if let Body::Aggregate(aggregate) = body { key_window_kind(&aggregate.window) } else { None };
     let window = planned.windowed.then_some(ResultWindow { kind });
     configure_output(create, source, output, body.fields(), window, session, &mut planned.notices)

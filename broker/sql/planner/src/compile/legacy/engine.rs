@@ -1,15 +1,15 @@
-//! Chooses the engine of a statement that was compiled to a linear plan: the graph, wherever that
+//! Chooses the engine of a statement that the linear engine can run: the graph, wherever that
 //! writes the same records.
 
-use leat_plan::graph::NodeKind;
-use leat_plan::{Aggregate, Body, Emit, Plan, Window};
+use leat_plan::graph::{Graph, NodeKind};
+use leat_plan::{Aggregate, Body, Emit, PhysicalPlan, Plan, Window};
 use leat_values::expr::Expr;
 
-use super::lower::{lower, lower_query};
-use crate::compile::fields::selected;
+use super::lower::lower;
+use crate::compile::bind::PlainWindow;
+use crate::compile::chain::Input;
 use crate::compile::grouped::has_too_many_windows;
-use crate::compile::logical::lineage::Lineage;
-use crate::compile::{Action, Catalog, GraphQuery};
+use crate::compile::{GraphQuery, Session};
 use crate::notice::{Code, Notice};
 use crate::optimize::encode;
 
@@ -46,43 +46,42 @@ impl GraphQuery {
     }
 }
 
-/// Replaces the linear plan of an action by its graph.
-pub(in crate::compile) fn prefer_graph(action: &mut Action, catalog: &Catalog, notices: &mut Vec<Notice>) {
-    match action {
-        Action::Create { plan, .. } | Action::Insert { plan, .. } => {
-            let Some(linear) = plan.linear() else { return };
-            match has_equivalent_graph(linear).then(|| lower(linear)) {
-                Some(graph) if encode(&graph).is_ok_and(|it| it.len() <= LOWERED_BYTES_MAX) => *plan = graph.into(),
-                Some(_) => notices.push(TOO_LARGE_NOTICE),
-                None => notices.push(LINEAR_NOTICE),
-            }
-        }
-        Action::Push { plan, upstream_join, columns, limit } => {
-            let fields = selected(plan.body.fields(), columns);
-            let graph = lower_query(plan, upstream_join.as_deref(), columns, &fields);
-            let is_bounded = graph.sources().next().is_some_and(|source| source.bounded);
-            let lineage = catalog.get(&plan.source.name).map(|it| Lineage::of_plan(plan, it)).unwrap_or_default();
-            *action = Action::Query(Box::new(GraphQuery {
-                fatal_rows: crate::compile::FatalRows::None,
-                graph,
-                result_types: fields.iter().map(|field| lineage.type_of(field).into()).collect(),
-                columns: fields.into_iter().map(|field| (field.name, field.data_type)).collect(),
-                limit: *limit,
-                is_bounded,
-                shows_retractions: false,
-                client_order: Vec::new(),
-                is_analyzed: false,
-                timestamps: Some(plan.output.timestamps),
-            }));
-        }
-        Action::AssertRow(assertion) => prefer_graph(&mut assertion.query, catalog, notices),
-        _ => {}
-    }
+/// The graph of a linear plan, or else that plan.
+pub(super) fn choose(plan: Plan, session: &Session, notices: &mut Vec<String>) -> PhysicalPlan {
+    let is_equivalent =
+        !plan.source.upstream_watermark && !matches!(&plan.body, Body::Aggregate(it) if !is_supported(it));
+    usable(|| lower(&plan), is_equivalent, session, notices).map_or_else(|| plan.into(), PhysicalPlan::from)
 }
 
-fn has_equivalent_graph(plan: &Plan) -> bool {
-    let is_supported = |it: &Aggregate| !has_too_many_windows(&it.window) && keeps_its_keys(it);
-    !plan.source.upstream_watermark && !matches!(&plan.body, Body::Aggregate(it) if !is_supported(it))
+/// The graph of a plain window, unless an earlier release ran the statement on the linear engine.
+pub(in crate::compile) fn window_plan(window: PlainWindow<'_>, session: &Session) -> (PhysicalPlan, Vec<String>) {
+    let mut notices = window.notices.clone();
+    if let Some(graph) = usable(|| window.graph(), is_supported(&window.aggregate), session, &mut notices) {
+        return (graph.into(), notices);
+    }
+    let PlainWindow { input: Input { source, explode, filter }, aggregate, output, .. } = window;
+    (Plan { source, filter, explode, body: Body::Aggregate(Box::new(aggregate)), output }.into(), notices)
+}
+
+fn usable(
+    graph: impl FnOnce() -> Graph,
+    is_equivalent: bool,
+    session: &Session,
+    notices: &mut Vec<String>,
+) -> Option<Graph> {
+    if !session.corrections().lowers_linear_plans {
+        return None;
+    }
+    match is_equivalent.then(graph) {
+        Some(graph) if encode(&graph).is_ok_and(|it| it.len() <= LOWERED_BYTES_MAX) => return Some(graph),
+        Some(_) => notices.push(TOO_LARGE_NOTICE.to_owned()),
+        None => notices.push(LINEAR_NOTICE.to_owned()),
+    }
+    None
+}
+
+fn is_supported(aggregate: &Aggregate) -> bool {
+    !has_too_many_windows(&aggregate.window) && keeps_its_keys(aggregate)
 }
 
 /// Whether no result is replaced by one with another key, or by that of another group. A graph

@@ -17,8 +17,7 @@ pub mod version_2;
 
 pub use self::compatible::{IncompatiblePlan, check_compatible, check_state_compatible};
 pub(super) use self::create::create;
-pub(super) use self::engine::prefer_graph;
+pub(super) use self::engine::window_plan;
 pub(super) use self::insert::insert;
 pub use self::lower::lower;
-pub(super) use self::query::plan;
 pub(super) use self::select::select;

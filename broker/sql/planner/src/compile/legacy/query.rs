@@ -5,7 +5,7 @@ use super::output::has_window;
 use crate::compile::ResultColumn;
 use crate::compile::catalog::{Catalog, Definition, SourceKind};
 use crate::compile::edition::needs_newer_rules;
-use crate::compile::grouped::is_grouped;
+use crate::compile::grouped::{is_grouped, row_expressions};
 use crate::compile::output::output_of;
 use crate::compile::query::{check_supported, items, scope_of, source_from, source_of, start_position};
 use crate::compile::scope::{Scope, prune};
@@ -18,7 +18,7 @@ use leat_values::expr::Expr;
 
 /// A compiled query whose output topic is not set yet.
 #[derive(Debug)]
-pub(in crate::compile) struct PlannedQuery {
+pub(super) struct PlannedQuery {
     pub(super) plan: Plan,
     pub(super) columns: Vec<ResultColumn>,
     pub(super) notices: Vec<Notice>,
@@ -30,7 +30,7 @@ pub(in crate::compile) struct PlannedQuery {
 }
 
 /// Plans a query over a stream.
-pub(in crate::compile) fn plan(query: &Query, catalog: &Catalog, session: &Session) -> Result<PlannedQuery, Error> {
+pub(super) fn plan(query: &Query, catalog: &Catalog, session: &Session) -> Result<PlannedQuery, Error> {
     check_supported(query)?;
     if !query.min_offsets.is_empty() {
         return Err(Error::at(query.at, "AT LEAST OFFSET is only allowed in a pull query, without EMIT"));
@@ -40,7 +40,7 @@ pub(in crate::compile) fn plan(query: &Query, catalog: &Catalog, session: &Sessi
         let error = Error::at(query.at, format!("'{}' has no topic that a pipeline could read", definition.name));
         return Err(error.expected("SELECT without EMIT"));
     }
-    if definition.key_window.is_some() && !session.corrections().has_extended_options {
+    if definition.key_window.is_some() {
         return Err(needs_newer_rules(query.at, "a source with a window_type"));
     }
     if let Some(clause) = &query.join() {
@@ -118,13 +118,7 @@ pub(super) fn prune_columns(plan: &mut Plan, definition: &Definition) -> Vec<lea
                 expressions.extend(call.argument.iter_mut().chain(&mut call.filter));
             }
         }
-        Body::Aggregate(aggregate) => {
-            expressions.extend(aggregate.keys.iter_mut().map(|field| &mut field.expr));
-            for call in &mut aggregate.calls {
-                expressions.extend(call.argument.as_mut());
-                expressions.extend(call.filter.as_mut());
-            }
-        }
+        Body::Aggregate(aggregate) => expressions.extend(row_expressions(aggregate)),
     }
     prune(definition, &mut expressions)
 }

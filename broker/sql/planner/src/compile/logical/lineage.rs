@@ -50,14 +50,21 @@ impl Lineage {
 
     /// For the row that a linear plan computes its key and value from.
     pub(in crate::compile) fn of_plan(plan: &Plan, source: &Definition) -> Lineage {
-        let row = Lineage::of_source(&plan.source, &[source]);
         match &plan.body {
-            Body::Project { .. } => row,
-            Body::Aggregate(aggregate) => {
-                Lineage(row.group(aggregate.keys.iter().map(|key| row.expr(&key.expr)), &aggregate.calls))
-            }
+            Body::Project { .. } => Lineage::of_source(&plan.source, &[source]),
+            Body::Aggregate(aggregate) => Lineage::of_groups(&plan.source, aggregate, source),
             Body::Join(_) | Body::Over(_) => Lineage::default(),
         }
+    }
+
+    /// For the group rows of an aggregation directly over a source.
+    pub(in crate::compile) fn of_groups(
+        source: &Source,
+        aggregate: &leat_plan::Aggregate,
+        definition: &Definition,
+    ) -> Lineage {
+        let row = Lineage::of_source(source, &[definition]);
+        Lineage(row.group(aggregate.keys.iter().map(|key| row.expr(&key.expr)), &aggregate.calls))
     }
 
     /// For the output of a node of a logical graph.

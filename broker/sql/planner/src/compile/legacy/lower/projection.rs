@@ -5,7 +5,8 @@ use leat_plan::{Column, ColumnOrigin, Field, KeySource, Placement, Plan, Tombsto
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
-use crate::compile::chain::{Chain, NULL, append, field, sink};
+use super::{input, sink};
+use crate::compile::chain::{Chain, NULL, append, field};
 use crate::optimize::expressions::{can_fail, columns_of, deleted_unless};
 
 pub(super) fn pipeline(plan: &Plan) -> Graph {
@@ -21,7 +22,7 @@ pub(super) fn pipeline(plan: &Plan) -> Graph {
     let headers = plan.output.keeps_headers.then(|| read("headers", Type::Array(header.into()), ColumnOrigin::Headers));
     let tombstone = writes_tombstones(plan).then(|| read("deleted", Type::Boolean, ColumnOrigin::IsTombstone));
 
-    let (mut chain, (mut sink, fields)) = (Chain::scan(plan, metadata, None), sink(plan));
+    let (mut chain, (mut sink, fields)) = (Chain::scan(&input(plan), metadata, None), sink(plan));
     let mut fields: Vec<Field> = fields.iter().map(|field| chain.field(field)).collect();
     let mut filter = plan.filter.as_ref().map(|filter| chain.expr(filter));
     if let Some(deleted) = tombstone {
@@ -51,7 +52,7 @@ pub(super) fn pipeline(plan: &Plan) -> Graph {
 
 /// A client gets no tombstones. A key that fails rejects its row even if it is not selected.
 pub(super) fn query(plan: &Plan, selected: &[Field]) -> Chain {
-    let mut chain = Chain::scan(plan, Vec::new(), None);
+    let mut chain = Chain::scan(&input(plan), Vec::new(), None);
     let key = plan.body.fields().0.iter().filter(|field| can_fail(&field.expr));
     let fields = selected.iter().chain(key).map(|field| chain.field(field)).collect();
     let filters = plan.filter.iter().map(|filter| chain.expr(filter)).collect();

@@ -1,48 +1,32 @@
 //! Lowers the linear plan of a query: the graph of its pipeline, with the client in place of the sink.
 
-use leat_plan::graph::{Graph, NodeKind, StageKind};
+use leat_plan::graph::{NodeKind, StageKind};
 use leat_plan::{Body, ColumnOrigin, Field, Plan};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
 use super::{lower, projection};
+use crate::compile::ResultColumn;
 use crate::compile::chain::{Chain, field};
-use crate::compile::{ResultColumn, ResultPosition};
 
 /// `selected` has the fields of `columns`. `upstream_join` is the join whose results the plan reads.
-pub(crate) fn lower_query(
+pub(in crate::compile::legacy) fn lower_query(
     plan: &Plan,
     upstream_join: Option<&Plan>,
     columns: &[ResultColumn],
     selected: &[Field],
-) -> Graph {
-    let mut chain = match &plan.body {
-        Body::Project { .. } => projection::query(plan, selected),
-        body => {
-            let mut chain = upstream_join.map_or_else(|| without_sink(plan), |join| after_join(join, plan));
-            let select = |column: &ResultColumn| match column.position {
-                ResultPosition::Key(index) => chain.column(index),
-                ResultPosition::Value(index) => chain.column(body.fields().0.len() + index),
-            };
-            let fields = columns.iter().map(select).collect();
-            chain.calc(Vec::new(), fields);
-            chain
-        }
+) -> Chain {
+    let results = match (&plan.body, upstream_join) {
+        (Body::Project { .. }, _) => return projection::query(plan, selected),
+        (_, Some(join)) => after_join(join, plan),
+        (_, None) => Chain::without_sink(lower(plan)),
     };
-    chain.push(NodeKind::Collect, chain.columns().to_vec());
-    chain.graph
-}
-
-/// A chain whose first columns are the plan's key and value.
-fn without_sink(plan: &Plan) -> Chain {
-    let mut graph = lower(plan);
-    graph.nodes.pop();
-    Chain { graph, row: Vec::new(), time: 0 }
+    results.select(columns, plan.body.fields().0.len())
 }
 
 /// Puts a join in place of the plan's scan.
 fn after_join(join: &Plan, plan: &Plan) -> Chain {
-    let (mut chain, key_count) = (without_sink(join), join.body.fields().0.len());
+    let (mut chain, key_count) = (Chain::without_sink(lower(join)), join.body.fields().0.len());
     let time = field("event_time", Type::BigInt, Expr::Column(chain.columns().len()));
     // In a joined row, the stream's time follows its keys and values.
     if let Body::Join(join) = &join.body
@@ -59,7 +43,7 @@ fn after_join(join: &Plan, plan: &Plan) -> Chain {
     });
     let fields = scanned.chain([time.clone()]).collect();
     chain.calc(Vec::new(), fields);
-    for node in without_sink(plan).graph.nodes.into_iter().skip(1) {
+    for node in Chain::without_sink(lower(plan)).graph.nodes.into_iter().skip(1) {
         if let NodeKind::Exchange(_) = node.kind {
             chain.graph.stages.push(StageKind::Keyed);
         }

@@ -9,15 +9,16 @@ use leat_plan::{AggregateCall, Column, ColumnOrigin, Field, Plan, Source, StartP
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 
+use super::{input, sink};
 use crate::compile::chain::aggregate::{evaluate, evaluate_if, is_not_null, merge, or_null, watermark_filter};
-use crate::compile::chain::{Chain, NULL, TRUE, append, field, sink};
+use crate::compile::chain::{Chain, Input, NULL, TRUE, append, field};
 use crate::optimize::expressions::{conjunction, deleted_unless};
 
 pub(super) fn table_aggregate(plan: &Plan, aggregate: &leat_plan::Aggregate) -> Graph {
     let (record_key, deleted) = (plan.source.columns.len(), Expr::Column(plan.source.columns.len() + 1));
     let source = Source { tombstones: TombstonePolicy::Delete, ..plan.source.clone() };
     let columns = vec![metadata("record_key", Type::Bytes, ColumnOrigin::RawKey), tombstone()];
-    let mut chain = Chain::scan(&Plan { source, ..plan.clone() }, columns, None);
+    let mut chain = Chain::scan(&Input { source, ..input(plan) }, columns, None);
     // A row that belongs to no group deletes its key.
     let mut row: Vec<Field> = (0..record_key + 2).map(|column| chain.column(column)).collect();
     for condition in chain.filters(plan, &aggregate.keys, plan.source.drops_null_keys) {
@@ -48,7 +49,7 @@ pub(super) fn table_aggregate(plan: &Plan, aggregate: &leat_plan::Aggregate) -> 
 }
 
 pub(super) fn over(plan: &Plan, over: &leat_plan::Over) -> Graph {
-    let mut chain = Chain::scan(plan, Vec::new(), None);
+    let mut chain = Chain::scan(&input(plan), Vec::new(), None);
     let mut fields = chain.row_of(&over.keys, &over.projection);
     let (time, grace_ms, mut frames, mut lags) =
         (fields.len() - 1, over.grace_ms, over.frames.clone(), over.lags.clone());
@@ -75,7 +76,7 @@ pub(super) fn over(plan: &Plan, over: &leat_plan::Over) -> Graph {
 pub(super) fn join(plan: &Plan, join: &leat_plan::Join) -> Graph {
     let parts = [("record_key", ColumnOrigin::RawKey), ("record_value", ColumnOrigin::RawValue)].into_iter();
     let parts = parts.filter(|_| join.has_late_output()).map(|(name, origin)| metadata(name, Type::Bytes, origin));
-    let mut chain = Chain::scan(plan, parts.collect(), None);
+    let mut chain = Chain::scan(&input(plan), parts.collect(), None);
     let mut fields = chain.row_of(&join.stream_keys, &join.stream_projection);
     let (time, first_part) = (fields.len() - 1, plan.source.columns.len());
     let record = (join.has_late_output())
@@ -130,7 +131,7 @@ fn table(plan: &Plan, join: &leat_plan::Join) -> Chain {
         start: StartPosition::Earliest,
         ..join.table.clone()
     };
-    let mut chain = Chain::scan(&Plan { source, explode: Vec::new(), ..plan.clone() }, vec![tombstone()], None);
+    let mut chain = Chain::scan(&Input { source, explode: Vec::new(), filter: None }, vec![tombstone()], None);
     let deleted = chain.column(join.table.columns.len());
     let keys = join.table_keys.iter().map(|key| chain.value(key));
     let values = join.table_projection.iter().map(|it| Field { expr: null_if(&deleted.expr, it), ..chain.value(it) });
@@ -194,7 +195,7 @@ impl Chain {
         if let [Node { kind: NodeKind::Scan(scan), .. }, ..] = &mut self.graph.nodes[..] {
             let values = conjunction(fields.iter().filter_map(|field| evaluate(&field.expr)).collect());
             let succeeds = filters.iter().rfold(values, |then, filter| evaluate_if(Some(filter), then));
-            scan.watermark_filter = watermark_filter(plan, succeeds);
+            scan.watermark_filter = watermark_filter(&input(plan), succeeds);
         }
         self.calc(filters, fields);
     }
