@@ -1,7 +1,7 @@
 //! Enforces the two tables of ARCHITECTURE.md: each crate, and each module of the node, depends
 //! only on the rows below its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -125,6 +125,47 @@ fn modules_of_the_node_import_only_those_below_them() {
     }
     assert!(edges > 50, "found only {edges} imports between modules");
     assert!(violations.is_empty(), "not below the importing module in ARCHITECTURE.md:\n{}", violations.join("\n"));
+}
+
+/// The files under `broker/` that may name a version of SQL. All others read a field of `Corrections`
+/// or `RuleTable`, which names the behaviour.
+const SQL_VERSION_FILES: [&str; 15] = [
+    // From settings to behaviours.
+    "sql/planner/src/compile/corrections.rs",
+    "sql/planner/src/compile/edition.rs",
+    "sql/planner/src/compile/rule_table.rs",
+    "sql/planner/src/compile/session.rs",
+    // The choice of a version, the fallback to version 2, and UPGRADE.
+    "sql/planner/src/compile/legacy/version_2/differences.rs",
+    "sql/planner/src/compile/legacy/version_2/mod.rs",
+    "sql/statements/src/edition.rs",
+    "sql/statements/src/rules/mod.rs",
+    "sql/statements/src/upgrade/mod.rs",
+    // The overloads that stored plans name.
+    "sql/values/src/expr/function/library.rs",
+    "sql/values/src/expr/function/mod.rs",
+    "sql/values/src/expr/function/v3.rs",
+    "sql/values/src/expr/time/format.rs",
+    // Shown to users.
+    "protocols/api/src/pipelines/describe.rs",
+    "sql/statements/src/show.rs",
+];
+
+#[test]
+fn only_the_listed_files_name_versions_of_sql() {
+    let names = "Edition rules_version default_rules inherited_rules is_v1 KSQL_V1 RULES_SETTING LATEST_RULES_VERSION \
+                 REVISION_SETTING LATEST_REVISION ENGINE_SETTING GRAPH_ENGINE LINEAR_ENGINE CONVERTED_ENGINE";
+    let (names, root) = (BTreeSet::from_iter(names.split(' ')), workspace_root().join("broker"));
+    let names_version = |path: &PathBuf| {
+        let text = fs::read_to_string(path).unwrap();
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        code.split(|char: char| !char.is_alphanumeric() && char != '_').any(|word| names.contains(word))
+    };
+    let found: BTreeSet<String> = (sources(&root).into_iter().filter(names_version))
+        .map(|path| path.strip_prefix(&root).unwrap().display().to_string())
+        .filter(|file| !file.contains("tests"))
+        .collect();
+    assert_eq!(found, BTreeSet::from(SQL_VERSION_FILES.map(str::to_owned)));
 }
 
 /// The admin service authorizes and audits, so no protocol handler may bypass it to change the

@@ -7,9 +7,9 @@ use leat_metadata::PipelineTopicIds;
 use leat_pipeline::operator::{Backend, Pipeline};
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::{Graph, Limits};
+use leat_planner::compile::edition::ENGINE_SETTING;
 use leat_planner::compile::{
-    Action, Catalog, Compiled, Definition, ENGINE_SETTING, MATERIALIZED_SETTING, NewRecord, Resolution, ResultType,
-    Session,
+    Action, Catalog, Compiled, Definition, MATERIALIZED_SETTING, NewRecord, Resolution, ResultType, Session,
 };
 use leat_planner::{optimize, sql};
 use leat_protocol::Uuid;

@@ -10,7 +10,7 @@ use leat_pipeline::operator::{
     SavepointRestore, StatePart, StatePosition, StateReader, Tick, inputs,
 };
 use leat_plan::Stage;
-use leat_planner::compile::{ENGINE_SETTING, GRAPH_ENGINE};
+use leat_planner::compile::edition::{ENGINE_SETTING, GRAPH_ENGINE};
 use leat_planner::optimize;
 use leat_protocol::records::{self, Builder, Compression};
 use leat_tests::tier;

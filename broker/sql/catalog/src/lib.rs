@@ -32,8 +32,7 @@ pub use self::lineage::{Lineage, cycles, feeds};
 pub use self::stages::StageTasks;
 pub use self::statement::{Denial, authorize_change, authorize_statement, protect_internal_topics};
 pub use self::stored::{
-    GRAPH_RULES_VERSION, TYPE_PREFIX, function_statement_name, migration, recompile, redact_statements, rules_version,
-    type_statement_name, types_of,
+    TYPE_PREFIX, function_statement_name, migration, recompile, redact_statements, type_statement_name, types_of,
 };
 use leat_authorizer::{authorize, can_alter_acls};
 

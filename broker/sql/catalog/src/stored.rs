@@ -7,16 +7,11 @@ use leat_config::Overrides;
 use leat_metadata::{Image, Statement, StatementText};
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::Migration;
-use leat_planner::compile::{
-    self, Action, Definition, ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, RULES_SETTING, Session, UserFunction,
-};
+use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX, Session, UserFunction};
 pub use leat_planner::compile::{TYPE_PREFIX, types_of};
 use leat_planner::{optimize, sql};
 
 use super::CatalogError;
-
-/// The first rules version that has graphs and inlined views.
-pub const GRAPH_RULES_VERSION: u32 = 3;
 
 pub(crate) const FUNCTION_NAME_PREFIX: &str = "function ";
 pub(crate) const TYPE_NAME_PREFIX: &str = "type ";
@@ -29,11 +24,6 @@ pub fn type_statement_name(name: &str) -> String {
 /// The name under which a function is stored, so that it does not conflict with a table.
 pub fn function_statement_name(function: &UserFunction) -> String {
     format!("{FUNCTION_NAME_PREFIX}{}", function.name().to_uppercase())
-}
-
-/// The version of the SQL semantics that a statement is compiled with.
-pub fn rules_version(settings: &Overrides) -> u32 {
-    settings.get(RULES_SETTING).and_then(|version| version.parse().ok()).unwrap_or(1)
 }
 
 /// Removes the secrets that earlier releases stored with statements. Returns whether there were any.
@@ -75,9 +65,7 @@ impl CompiledText {
             return Ok(CompiledText { function: Some(Arc::new(function)), ..CompiledText::default() });
         }
         let (definition, plan) = match recompile(&source.text, &source.settings, definitions)? {
-            Action::Define { definition, .. } if !source.settings.contains_key(ENGINE_SETTING) => {
-                let mut settings = source.settings.clone();
-                settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
+            Action::Define { definition, .. } if let Some(settings) = compile::edition::revised(&source.settings) => {
                 let precise = match recompile(&source.text, &settings, definitions) {
                     Ok(Action::Define { definition: precise, .. }) if precise.columns != definition.columns => {
                         Some(precise)

@@ -6,7 +6,7 @@ use leat_metadata::record::StatementStored;
 use leat_metadata::{ErrorKind, Kind};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
-use leat_planner::compile::{Action, Definition, RULES_SETTING};
+use leat_planner::compile::{Action, Definition};
 use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
@@ -297,8 +297,7 @@ fn check_acyclic(catalog: &Catalog, stored: &StoredStatement<'_>, plan: &Physica
     if plan.graph().is_none() || plan.sources().all(|source| source.topic != *topic) {
         return Ok(());
     }
-    let mut settings = stored.settings.clone();
-    settings.insert(RULES_SETTING.to_owned(), "2".to_owned());
+    let settings = super::rules::fallback_settings(stored.settings);
     recompile(stored.text, &settings, &catalog.definitions).map(|_| ()).map_err(|_| {
         Failure::new(
             ErrorKind::Invalid,

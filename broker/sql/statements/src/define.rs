@@ -3,10 +3,10 @@
 use leat_metadata::record::{StatementDropped, StatementStored};
 use leat_metadata::{ErrorKind, Kind, Record};
 use leat_node::server::Server;
-use leat_planner::compile::{Definition, SourceKind};
+use leat_planner::compile::{Corrections, Definition, SourceKind};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql;
-use leat_sql_catalog::{rules_version, type_statement_name};
+use leat_sql_catalog::type_statement_name;
 use leat_sql_runtime::Pipelines;
 use leat_values::logical::LogicalType;
 
@@ -36,7 +36,7 @@ pub(super) async fn create_source(
         let mut configs: Vec<_> = retention_ms.iter().map(|ms| ("retention.ms", ms.as_str())).collect();
         // Retention would delete the rows of a table that have not changed for a while.
         let has_upserts = definition.kind == SourceKind::Table && !definition.is_changelog();
-        if has_upserts && retention_ms.is_none() && rules_version(stored.settings) > 1 {
+        if has_upserts && retention_ms.is_none() && Corrections::of(stored.settings).compacts_tables {
             configs.push(("cleanup.policy", "compact"));
         } else if definition.owns_topic {
             configs.push(("retention.ms", "-1"));

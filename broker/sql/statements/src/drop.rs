@@ -5,13 +5,9 @@ use leat_config::Overrides;
 use leat_metadata::record::{StatementDropped, StatementStored, TopicRole};
 use leat_metadata::{ErrorKind, Kind, Record, Statement};
 use leat_node::server::Server;
-use leat_planner::compile::{
-    Definition, ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, MATERIALIZED_SETTING, RULES_SETTING, Session,
-    TYPE_ORIGIN_SETTING,
-};
+use leat_planner::compile::{Corrections, Definition, JOINED_SUFFIX, MATERIALIZED_SETTING, TYPE_ORIGIN_SETTING};
 use leat_planner::notice::{Code, Notice};
 use leat_protocol::{Str, Uuid};
-use leat_sql_catalog::rules_version;
 use leat_sql_catalog::topics::topics_to_delete;
 use leat_sql_runtime::{Catalog, CatalogEntry, ORPHANED_SETTING, Pipelines};
 use leat_values::SqlState;
@@ -225,11 +221,8 @@ fn successor(server: &Server, terminated: &CatalogEntry) -> Option<StatementStor
 
 /// A plain stream or table over the topic of a pipeline or view.
 fn over_its_topic(server: &Server, entry: &CatalogEntry) -> Option<StatementStored> {
-    // Keeps the rules version with which the topic's records were written.
-    let rules = (RULES_SETTING.to_owned(), rules_version(&entry.statement.settings).to_string());
-    let (definition, mut settings) = (entry.definition()?, Overrides::from_iter([rules]));
-    if Session::from_settings(entry.statement.settings.clone()).corrections().has_logical_types {
-        settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
+    let (definition, mut settings) = (entry.definition()?, super::edition::of_results(&entry.statement.settings));
+    if Corrections::of(&settings).has_logical_types {
         settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.setting());
     }
     Some(orphan(server, &entry.statement, &definition.to_sql()?, settings))

@@ -4,10 +4,11 @@
 use leat_config::Overrides;
 use leat_metadata::{ErrorKind, SQL_REVISION_LEVEL};
 use leat_node::server::Server;
-use leat_planner::compile::{
-    CONVERTED_ENGINE, Corrections, DIALECT_SETTING, ENGINE_SETTING, GRAPH_ENGINE, LATEST_REVISION,
-    LATEST_RULES_VERSION, REVISION_SETTING, RULES_SETTING, rules_version,
+use leat_planner::compile::edition::{
+    CONVERTED_ENGINE, ENGINE_SETTING, GRAPH_ENGINE, LATEST_REVISION, LATEST_RULES_VERSION, LINEAR_ENGINE,
+    REVISION_SETTING, RULES_SETTING, rules_version,
 };
+use leat_planner::compile::{Corrections, DIALECT_SETTING};
 use leat_planner::sql::{Statement, StatementKind};
 use leat_sql_runtime::Catalog;
 
@@ -23,6 +24,11 @@ const RELEASE_SETTINGS: [&str; 2] = [ENGINE_SETTING, REVISION_SETTING];
 /// The rules version of new statements.
 pub(super) fn default_rules(server: &Server) -> u32 {
     server.config().leat_sql_default_rules.unwrap_or(LATEST_RULES_VERSION)
+}
+
+/// Whether the session or the broker's configuration has chosen a rules version.
+pub(super) fn is_chosen(server: &Server, session: &Overrides) -> bool {
+    session.contains_key(RULES_SETTING) || server.config().leat_sql_default_rules.is_some()
 }
 
 /// The rules version of the state that a statement continues with.
@@ -103,6 +109,37 @@ fn repeats_view(statement: &Statement, old: &leat_metadata::Statement) -> bool {
 /// Chooses the engine of a pipeline that starts without state. Its stored text keeps its revision.
 pub(super) fn mark_new_pipeline(settings: &mut Overrides) {
     settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
+}
+
+/// Keeps a pipeline on the linear engine in every later release.
+pub(super) fn mark_linear(settings: &mut Overrides) {
+    // A converted pipeline that becomes linear again is one of an earlier release.
+    if settings.remove(ENGINE_SETTING).is_some_and(|engine| engine != CONVERTED_ENGINE) {
+        settings.insert(ENGINE_SETTING.to_owned(), LINEAR_ENGINE.to_owned());
+    }
+}
+
+/// Asks for the graph of a linear pipeline's plan.
+pub(super) fn mark_converted(settings: &mut Overrides) {
+    let engine = if settings.contains_key(ENGINE_SETTING) { GRAPH_ENGINE } else { CONVERTED_ENGINE };
+    settings.insert(ENGINE_SETTING.to_owned(), engine.to_owned());
+}
+
+/// The edition of a declaration that reads a pipeline's results as they were written.
+pub(super) fn of_results(pipeline: &Overrides) -> Overrides {
+    let mut settings = Overrides::from([(RULES_SETTING.to_owned(), rules_version(pipeline).to_string())]);
+    if Corrections::of(pipeline).has_logical_types {
+        mark_new_pipeline(&mut settings);
+    }
+    settings
+}
+
+/// A statement's rules, as `EXPLAIN` shows them.
+pub(super) fn describe(settings: &Overrides) -> String {
+    match rules_version(settings) {
+        LATEST_RULES_VERSION => format!("version {LATEST_RULES_VERSION}, the current one"),
+        rules => format!("version {rules}, from the release that created it"),
+    }
 }
 
 /// The statement that gives a session the latest rules.

@@ -4,10 +4,10 @@ use leat_config::Overrides;
 use leat_metadata::ErrorKind;
 use leat_plan::graph::Graph;
 use leat_plan::{Body, PhysicalPlan, Plan, Window};
-use leat_planner::compile::{Action, Compiled, LATEST_RULES_VERSION, Pull};
+use leat_planner::compile::{Action, Compiled, Pull};
 use leat_planner::notice::Notice;
 use leat_planner::optimize;
-use leat_sql_catalog::{recompile, rules_version};
+use leat_sql_catalog::recompile;
 use leat_sql_runtime::Catalog;
 use serde_json::{Value as Json, json};
 
@@ -112,10 +112,7 @@ pub(super) async fn pipeline(catalog: &Catalog, name: &str, out: &EventSender) -
 
 /// The row that shows which version of the SQL rules a statement follows.
 fn rules_row(settings: &Overrides) -> Vec<Json> {
-    let rules = rules_version(settings);
-    let description =
-        if rules == LATEST_RULES_VERSION { "the current one" } else { "from the release that created it" };
-    vec![json!("rules"), json!(format!("version {rules}, {description}"))]
+    vec![json!("rules"), json!(super::edition::describe(settings))]
 }
 
 fn plan_rows(plan: &PhysicalPlan) -> Vec<Vec<Json>> {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use leat_config::Overrides;
 use leat_planner::compile::{
-    Action, Compiled, JOIN_ORDER_SETTING, RELEASED_TYPES_SETTING, Session, TYPE_ORIGIN_SETTING, TypeOrigin,
-    schema_needs,
+    Action, Compiled, Corrections, JOIN_ORDER_SETTING, RELEASED_TYPES_SETTING, Session, TYPE_ORIGIN_SETTING,
+    TypeOrigin, schema_needs,
 };
 use leat_planner::notice::Notice;
 use leat_planner::optimize::needs_statistics;
@@ -121,7 +121,7 @@ async fn compile(
     }
     if let Action::Define { definition, .. } = &mut compiled.action
         && with_columns.is_some()
-        && settings.contains_key(leat_planner::compile::ENGINE_SETTING)
+        && Corrections::of(&settings).has_logical_types
         && infer::has_header_types(definition)
     {
         definition.type_origin = TypeOrigin::Header;

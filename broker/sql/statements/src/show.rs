@@ -19,7 +19,8 @@ use super::authorization::SqlAuthorizer;
 use super::create::CreateAs;
 use super::{Event, EventSender, Failure, ScriptError, control, functions, savepoint};
 use leat_node::server::Server;
-use leat_sql_catalog::{CatalogError, rules_version};
+use leat_planner::compile::edition::rules_version;
+use leat_sql_catalog::CatalogError;
 use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports, StageReport, TYPE_PREFIX};
 
 pub(super) async fn list(

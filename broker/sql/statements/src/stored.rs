@@ -9,7 +9,7 @@ use leat_node::clock::now_ms;
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::Limits;
-use leat_planner::compile::{CONVERTED_ENGINE, ENGINE_SETTING, JOIN_ORDER_SETTING, LINEAR_ENGINE};
+use leat_planner::compile::JOIN_ORDER_SETTING;
 use leat_planner::optimize;
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::budget::max_message_bytes;
@@ -70,17 +70,17 @@ impl<'a> StoredStatement<'a> {
             );
             return Err(Failure::new(ErrorKind::Invalid, message));
         }
-        let mut record = self.record(name);
-        record.settings.retain(|setting| setting.key != JOIN_ORDER_SETTING);
-        let join_order = plan.graph().map(|graph| &graph.join_order).filter(|order| !order.is_empty());
-        record.settings.extend(join_order.map(|order| ConfigEntry::set(JOIN_ORDER_SETTING, order)));
-        // A converted pipeline that becomes linear again is one of an earlier release.
-        record.settings.retain(|it| {
-            !graph.is_empty() || it.key != ENGINE_SETTING || it.value.as_deref() != Some(CONVERTED_ENGINE)
-        });
-        if let Some(engine) = record.settings.iter_mut().find(|it| graph.is_empty() && it.key == ENGINE_SETTING) {
-            engine.value = Some(LINEAR_ENGINE.to_owned());
+        let mut settings = self.settings.clone();
+        super::settings::set(
+            &mut settings,
+            JOIN_ORDER_SETTING,
+            plan.graph().map(|it| &it.join_order).filter(|order| !order.is_empty()),
+        );
+        if graph.is_empty() {
+            super::edition::mark_linear(&mut settings);
         }
+        let record = StoredStatement { settings: &settings, start_savepoint: self.start_savepoint.clone(), ..*self }
+            .record(name);
         Ok(StatementStored { plan: graph.into(), ..record })
     }
 
@@ -162,7 +162,7 @@ pub(super) async fn commit_all(server: &Server, records: Vec<Record>) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use leat_planner::compile::{Action, Catalog, GRAPH_ENGINE};
+    use leat_planner::compile::{Action, Catalog};
     use leat_sql_catalog::recompile;
 
     use super::*;
@@ -178,7 +178,7 @@ mod tests {
             crate::create::CreateAs::of(recompile(text, settings, &catalog).expect("a plan")).expect("a pipeline").plan
         };
         let linear = plan(&settings);
-        settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
+        crate::edition::mark_new_pipeline(&mut settings);
         assert!(plan(&settings).graph().is_some());
         let stored = StoredStatement {
             text,

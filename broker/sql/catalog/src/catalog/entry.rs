@@ -11,7 +11,7 @@ use leat_planner::compile::{self, Definition, Resolution, UserFunction};
 
 use super::{ORPHANED_SETTING, dependencies};
 use crate::CatalogError;
-use crate::stored::{self, CompiledText, GRAPH_RULES_VERSION, rules_version};
+use crate::stored::{self, CompiledText};
 
 /// A statement, and what it compiles to.
 #[derive(Debug, Clone)]
@@ -117,7 +117,7 @@ impl CatalogEntry {
             Some(_) => stored::plan_of(&generation, || recompiled_plan.clone()).map(Some),
             None => recompiled_plan.clone().map(|_| None),
         };
-        let is_deferred = compiled.is_err() && rules_version(&statement.settings) >= GRAPH_RULES_VERSION;
+        let is_deferred = compiled.is_err() && compile::Corrections::of(&statement.settings).uses_binder;
         let CompiledText { definition, precise, types, function, .. } = compiled.unwrap_or_default();
         let dependencies = dependencies::resolve(&statement, plan.iter().flatten().next(), definitions);
         let mut entry = CatalogEntry::new(statement, plan, Resolution { definition, precise, types, dependencies });

@@ -115,6 +115,12 @@ pub fn rules_version(settings: &BTreeMap<String, String>) -> u32 {
     settings.get(RULES_SETTING).and_then(|version| version.parse().ok()).unwrap_or(1)
 }
 
+/// The settings with which release 0.4.0 would have stored a statement of an earlier one.
+pub fn revised(settings: &BTreeMap<String, String>) -> Option<BTreeMap<String, String>> {
+    let mut settings = settings.clone();
+    settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned()).is_none().then_some(settings)
+}
+
 /// The error for a form that the statement's rules version lacks.
 pub(super) fn needs_newer_rules(at: Location, form: &str) -> Error {
     Error::unsupported(at, format!("{form} is not supported before rules version 3")).expected("SET 'rules' = '3'")

@@ -16,7 +16,7 @@ mod constraint;
 mod conventions;
 mod corrections;
 mod dependent_keys;
-mod edition;
+pub mod edition;
 mod fields;
 mod grouped;
 mod insert;
@@ -72,10 +72,6 @@ pub use catalog::{
 pub use connector::{ConnectorDefinition, ConnectorKind, TABLE_OPTIONS};
 pub use constraint::Constraint;
 pub use corrections::Corrections;
-pub use edition::{
-    CONVERTED_ENGINE, EDITION_SETTINGS, ENGINE_SETTING, GRAPH_ENGINE, LATEST_REVISION, LATEST_RULES_VERSION,
-    LINEAR_ENGINE, REVISION_SETTING, RULES_SETTING, rules_version,
-};
 pub use insert::{InsertError, NewRecords};
 pub use leat_plan::JOINED_SUFFIX;
 pub use legacy::{IncompatiblePlan, check_compatible, check_state_compatible, version_2};

@@ -8,9 +8,9 @@ use leat_config::Overrides;
 use leat_metadata::ErrorKind;
 use leat_node::server::Server;
 use leat_plan::{PhysicalPlan, StartPosition};
-use leat_planner::compile::{self, Action, COUNTS_SUFFIX, JOINED_SUFFIX, RULES_SETTING, Session, version_2};
+use leat_planner::compile::{self, Action, COUNTS_SUFFIX, JOINED_SUFFIX, Session, version_2};
 use leat_planner::sql::{self, AssertTarget, Statement, StatementKind};
-use leat_sql_catalog::{GRAPH_RULES_VERSION, recompile, rules_version};
+use leat_sql_catalog::recompile;
 use leat_sql_runtime::Catalog;
 
 use crate::{EventSender, Failure, replace, settings, views};
@@ -26,10 +26,7 @@ pub(crate) async fn later_refusals(
 ) -> BTreeMap<usize, Failure> {
     let mut refusals = BTreeMap::new();
     let has_pipeline = script.iter().rev().skip(1).any(|it| matches!(it.kind, StatementKind::CreateAs(_)));
-    if !has_pipeline
-        || server.config().leat_sql_default_rules.is_some()
-        || crate::edition::default_rules(server) < GRAPH_RULES_VERSION
-    {
+    if !has_pipeline || server.config().leat_sql_default_rules.is_some() {
         return refusals;
     }
     let catalog = &visible_catalog();
@@ -40,7 +37,7 @@ pub(crate) async fn later_refusals(
         out.meter.wait_for_time().await;
         tokio::task::yield_now().await;
         let settings = settings::effective_settings(server, catalog, statement, &session);
-        if session.contains_key(RULES_SETTING) || !is_predictable(statement, &settings) {
+        if crate::edition::is_chosen(server, &session) || !is_predictable(statement, &settings) {
             break;
         }
         // Release 0.2.0 did not run the rest of the script.
@@ -83,7 +80,7 @@ pub(crate) async fn later_refusals(
 
 /// False if a statement depends on records, or inherits a version that the script may change first.
 fn is_predictable(statement: &Statement, settings: &Overrides) -> bool {
-    rules_version(settings) == GRAPH_RULES_VERSION
+    compile::Corrections::of(settings).uses_binder
         && match &statement.kind {
             StatementKind::Define(define) => !define.columns.is_empty(),
             StatementKind::CreateAs(create) => !matches!(create.query.start, Some(StartPosition::Savepoint(_))),

@@ -13,10 +13,11 @@ use std::sync::Arc;
 use leat_config::Overrides;
 use leat_metadata::{ErrorKind, VIEW_SETTING};
 use leat_node::server::Server;
-use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX, RULES_SETTING, Session, version_2};
+use leat_planner::compile::edition::{LATEST_RULES_VERSION, RULES_SETTING, rules_version};
+use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX, Session, version_2};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Statement, StatementKind};
-use leat_sql_catalog::{GRAPH_RULES_VERSION, query_topics, rules_version, types_of};
+use leat_sql_catalog::{query_topics, types_of};
 use leat_sql_runtime::{Catalog, CatalogEntry, ORPHANED_SETTING};
 
 use crate::Failure;
@@ -45,13 +46,10 @@ pub(super) fn is_default(server: &Server, catalog: &Catalog, statement: &Stateme
         StatementKind::Define(_) => false,
         _ => true,
     };
-    !session.contains_key(RULES_SETTING)
+    !crate::edition::is_chosen(server, session)
         && !session.contains_key(leat_planner::compile::DIALECT_SETTING)
-        && server.config().leat_sql_default_rules.is_none()
-        && match crate::edition::inherited_rules(server, catalog, &statement.kind) {
-            Some(rules) => rules == GRAPH_RULES_VERSION && !has_state(),
-            None => crate::edition::default_rules(server) == GRAPH_RULES_VERSION,
-        }
+        && crate::edition::inherited_rules(server, catalog, &statement.kind)
+            .is_none_or(|rules| rules == LATEST_RULES_VERSION && !has_state())
 }
 
 /// Falls back after version 3 has refused this statement, or a later one that depends on it.
@@ -99,7 +97,7 @@ pub(super) fn fall_back(
         notice += &format!(" The view {} becomes a pipeline of version 2, whose columns are ({columns}).", view.name);
     }
     notice += &format!(" SET '{RULES_SETTING}' = '2' or '3' chooses a version.");
-    let mut settings = with_version_2(settings);
+    let mut settings = fallback_settings(settings);
     if query_topics(&fallback.action).into_iter().any(|topic| catalog.find(topic).is_ok_and(CatalogEntry::is_view)) {
         settings.entry("wait".to_owned()).or_insert_with(|| VIEW_WAIT.to_owned());
     }
@@ -128,7 +126,7 @@ fn as_pipeline(
     if let StatementKind::CreateAs(create) = &mut statement.kind {
         (create.or_replace, create.if_not_exists) = (true, false);
     }
-    let settings = with_version_2(&view.settings);
+    let settings = fallback_settings(&view.settings);
     let fallback = version_2::fallback(&statement, &catalog.definitions, &Session::from_settings(settings.clone()));
     let Some(Action::Create { definition, upstream_join, .. }) = fallback.map(|it| it.action) else {
         return Err(refusal.clone());
@@ -148,7 +146,7 @@ fn as_pipeline(
 fn explain_missing_join(catalog: &Catalog, statement: &Statement, refusal: Failure) -> Failure {
     let names = statement.kind.source_names().into_iter();
     let mut entries = names.filter_map(|name| catalog.pipeline_or_view(name.text.split_once(JOINED_SUFFIX)?.0).ok());
-    match entries.find(|entry| rules_version(&entry.statement.settings) >= GRAPH_RULES_VERSION) {
+    match entries.find(|entry| rules_version(&entry.statement.settings) >= LATEST_RULES_VERSION) {
         Some(entry) => refusal.with_hint(&recreation_hint("A join has its own pipeline", &entry.statement.name)),
         None => refusal,
     }
@@ -158,7 +156,8 @@ fn recreation_hint(feature: &str, name: &str) -> String {
     format!("{feature} only under rules version 2: drop {name}, and create it again after SET '{RULES_SETTING}' = '2'.")
 }
 
-fn with_version_2(settings: &Overrides) -> Overrides {
+/// The settings with which a statement falls back.
+pub(super) fn fallback_settings(settings: &Overrides) -> Overrides {
     let mut settings = settings.clone();
     settings.insert(RULES_SETTING.to_owned(), "2".to_owned());
     settings.remove(VIEW_SETTING);
@@ -175,7 +174,7 @@ pub(super) fn difference_notice(
     settings: &Overrides,
     action: &Action,
 ) -> Option<Notice> {
-    catalog.visible().find(|entry| rules_version(&entry.statement.settings) < GRAPH_RULES_VERSION)?;
+    catalog.visible().find(|entry| rules_version(&entry.statement.settings) < LATEST_RULES_VERSION)?;
     let (image, session) = (authorizer.server.image(), Session::from_settings(settings.clone()));
     let partition_count =
         |name: &str| image.topic(name).filter(|_| authorizer.can_describe(name)).map(|topic| topic.partition_count());

@@ -7,9 +7,7 @@ use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_node::server::Server;
 use leat_plan::{PhysicalPlan, Source};
-use leat_planner::compile::{
-    self, Action, Corrections, ENGINE_SETTING, GRAPH_ENGINE, RESOLVES_SETTING, SCHEMA_ID_SETTINGS,
-};
+use leat_planner::compile::{self, Action, Corrections, RESOLVES_SETTING, SCHEMA_ID_SETTINGS};
 use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, Reports};
@@ -156,7 +154,7 @@ pub(super) async fn run(pipelines: &Pipelines, name: &str, out: &EventSender) ->
     }
     let mut replanned = settings.clone();
     if correction.needs_new_plan {
-        replanned.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
+        crate::edition::mark_new_pipeline(&mut replanned);
         replanned.remove(SCHEMA_ID_SETTINGS[1]);
     }
     let new_plan = correction.compile(&replanned).ok();

@@ -10,10 +10,11 @@ pub(crate) use self::faults::recent_faults;
 use leat_config::Overrides;
 use leat_metadata::record::ReasonCode;
 use leat_metadata::{ErrorKind, Statement};
-use leat_planner::compile::{Action, CONVERTED_ENGINE, ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, RULES_SETTING};
+use leat_planner::compile::edition::{LATEST_RULES_VERSION, RULES_SETTING, rules_version};
+use leat_planner::compile::{Action, JOINED_SUFFIX};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql;
-use leat_sql_catalog::{GRAPH_RULES_VERSION, recompile, rules_version};
+use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, Reports};
 
 use super::create::{CreateAs, NewPipeline};
@@ -35,7 +36,7 @@ pub(super) async fn run(
     let rules = rules_version(&statement.settings);
     if rules == TARGET_RULES_VERSION && crate::edition::default_rules(server) > rules {
         out.send(Event::Notice(Notice::new(Code::Compatibility, format!(
-            "Rules version {GRAPH_RULES_VERSION} plans statements differently, and cannot continue with the state of \
+            "Rules version {LATEST_RULES_VERSION} plans statements differently, and cannot continue with the state of \
              {name}. CREATE OR REPLACE ... START FROM, or a new pipeline, gets that version."
         ))))
         .await?;
@@ -74,8 +75,7 @@ async fn convert(pipelines: &Pipelines, name: &str, out: &EventSender) -> Result
         return Ok(false);
     }
     let (statement, mut new_settings) = (&entry.statement, entry.statement.settings.clone());
-    let engine = if new_settings.contains_key(ENGINE_SETTING) { GRAPH_ENGINE } else { CONVERTED_ENGINE };
-    new_settings.insert(ENGINE_SETTING.to_owned(), engine.to_owned());
+    crate::edition::mark_converted(&mut new_settings);
     let stored = StoredStatement { settings: &new_settings, ..StoredStatement::of(server, statement) };
     let plan =
         recompile(&statement.text, &new_settings, &catalog.definitions).map_err(Failure::from).and_then(|action| {

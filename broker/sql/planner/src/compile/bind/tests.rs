@@ -232,7 +232,7 @@ fn repeated_operands() {
     let compile = |form: &str| {
         let condition = (0..30).fold("(a.v + 1 > b.v)".to_owned(), |inner, _| form.replace('@', &inner));
         let mut session = Session::latest();
-        session.set(crate::compile::ENGINE_SETTING, Some(crate::compile::GRAPH_ENGINE));
+        session.set(crate::compile::edition::ENGINE_SETTING, Some(crate::compile::edition::GRAPH_ENGINE));
         let compiled = script_with(&format!("{SOURCES} SELECT 1 FROM a, b WHERE {condition}"), session);
         compiled.map(|_| ()).map_err(|error| error.to_string())
     };

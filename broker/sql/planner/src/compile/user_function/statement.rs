@@ -1,12 +1,12 @@
 //! Compiles `CREATE FUNCTION`, `DROP FUNCTION` and `SHOW CREATE FUNCTION`.
 
 use super::{Settings, UserFunction, UserFunctions, expansion, inline};
+use crate::compile::edition::EDITION_SETTINGS;
 use crate::compile::edition::needs_newer_rules;
 use crate::compile::scope::Scope;
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::compile::{
-    Catalog, DIALECT_SETTING, Dialect, DialectRules, EDITION_SETTINGS, Session, TYPE_PREFIX, ZONE_SETTING, notices,
-    query,
+    Catalog, DIALECT_SETTING, Dialect, DialectRules, Session, TYPE_PREFIX, ZONE_SETTING, notices, query,
 };
 use crate::sql::{self, Error, ErrorKind, FunctionStatement, FunctionSyntax, Identifier, StatementKind, walk};
 use leat_values::SqlState;

@@ -4,10 +4,9 @@
 use super::ignored::ignored_wrongly;
 use super::{compile_as_released, plan_view, query_of};
 use crate::compile::bind::expressions;
+use crate::compile::edition::ENGINE_SETTING;
 use crate::compile::typer::location_of;
-use crate::compile::{
-    Action, Catalog, Definition, DialectRules, ENGINE_SETTING, MATERIALIZED_SETTING, Session, SourceKind, compile,
-};
+use crate::compile::{Action, Catalog, Definition, DialectRules, MATERIALIZED_SETTING, Session, SourceKind, compile};
 use crate::sql::walk::{find_all, function_name, item_expr, operands};
 use crate::sql::{ColumnOrigin, Query, Statement, StatementKind, parse_type_name};
 use leat_plan::graph::{JoinMode, NodeKind, SinkField, SinkKey};

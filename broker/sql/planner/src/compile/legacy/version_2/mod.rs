@@ -8,9 +8,10 @@ pub use self::differences::differences;
 
 use self::ignored::{ignored_harmlessly, ignored_wrongly};
 use super::query::{self, PlannedQuery};
+use crate::compile::edition::RULES_SETTING;
 use crate::compile::grouped::has_too_many_windows;
 use crate::compile::query::flatten;
-use crate::compile::{Action, Catalog, Definition, Dialect, RULES_SETTING, Session, View, compile};
+use crate::compile::{Action, Catalog, Definition, Dialect, Session, View, compile};
 use crate::sql::walk::item_expr;
 use crate::sql::{Query, Statement, StatementKind};
 
