@@ -23,9 +23,6 @@ pub const HOST: &str = "node";
 /// The bootstrap address of a client with a [`Connect`], which reads it as the local broker.
 pub const BOOTSTRAP: &str = "local:1";
 
-/// The client id of the producers of SQL statements, and the prefix of their transactional ids.
-pub const SQL_CLIENT_ID: &str = "__leat-sql";
-
 /// Opens the connection of a Kafka client to an address.
 pub type Connect = Arc<dyn Fn(&str) -> BoxFuture<'static, io::Result<tokio::net::TcpStream>> + Send + Sync>;
 

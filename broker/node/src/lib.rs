@@ -17,6 +17,7 @@ pub mod error;
 pub mod fence;
 pub mod gateway;
 pub mod holds;
+pub mod inserts;
 pub mod listeners;
 pub mod loggers;
 pub mod metrics;

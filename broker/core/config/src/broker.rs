@@ -141,7 +141,8 @@ broker_keys! {
          with its cursor.",
         "As Kafka.";
     leat_max_partitions: u32 = "leat.max.partitions", Kind::Int(1, 10_000_000), None, Some("100000"), Start,
-        "The maximum number of partitions in the cluster. A request that would exceed it is rejected.",
+        "The maximum number of partitions in the cluster, without those of `__transaction_state`. \
+         A request that would exceed it is rejected.",
         "The most that one machine is tested with. It limits the memory of the metadata.";
 
     authorizer_class_name: String = "authorizer.class.name", Kind::Text, None, Some(""), Start,

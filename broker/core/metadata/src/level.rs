@@ -76,6 +76,10 @@ pub const RESOLUTIONS_LEVEL: u32 = 6;
 /// The level from which the metadata leader sends its commit index with its read index.
 pub const METADATA_READ_INDEX_LEVEL: u32 = 6;
 
+/// The level from which an `INSERT` can send the order of its markers to another broker. Releases that
+/// support only lower levels also validate its records like a client's.
+pub const INSERT_LEVEL: u32 = 6;
+
 /// The range of feature levels that a broker supports; zeros if it has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::future::join_all;
-use leat_config::topic::TopicConfig;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leat_coordinator::groups::{self, OFFSETS_TOPIC};
-use leat_coordinator::transactions::{LogPosition, MarkerRequest, Producer, Request};
+use leat_coordinator::transactions::{LogPosition, MarkerPositions, MarkerRequest, Producer, Request};
 use leat_metadata::ApiError;
-use leat_protocol::records::{BatchError, BatchHeader, Marker, MarkerCheck};
+use leat_protocol::records::{BatchError, BatchHeader, Marker, MarkerCheck, NO_TIMESTAMP};
 use leat_protocol::{ErrorCode, Str, Uuid};
 use leat_replica::{Acks, ProposalOutcome};
 use leat_storage::GroupId;
@@ -19,7 +18,7 @@ use tokio::task::JoinSet;
 
 use super::{Coordinators, resolve};
 use crate::clock::now_ms;
-use crate::gateway::SQL_CLIENT_ID;
+use crate::inserts::is_insert;
 use crate::partition::{EndCondition, NO_LEADER, Partition};
 use crate::peers::{EndTransaction, PeerRequest, PeerResponse};
 use crate::server::Server;
@@ -28,6 +27,9 @@ use crate::shard::{ReplicaCommand, Ticket};
 /// The initial and maximum backoff between attempts to reach a partition.
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(500);
+
+/// How long the order of a transaction can delay its markers.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A marker to write.
 #[derive(Debug, Clone, Copy)]
@@ -47,36 +49,47 @@ pub(super) async fn run(
     let mut in_flight = JoinSet::new();
     loop {
         tokio::select! {
-            request = requests.recv() => {
-                let Some(request) = request else { return };
-                let (coordinators, coordinator) = (coordinators.clone(), coordinator.clone());
-                in_flight.spawn_local(async move {
-                    let MarkerRequest { id, marker_request_id, producer, marker, check, partitions } = request;
-                    let write = MarkerWrite { producer, marker, check };
-                    // A lookup join should find the table rows that were inserted with a stream's rows.
-                    let (tables, others): (Vec<_>, Vec<_>) = partitions.iter().partition(|(topic, _)| {
-                        id.starts_with(SQL_CLIENT_ID) && is_compacted(&coordinators.server, topic)
-                    });
-                    let write_to = |partition| write_with_retry(&coordinators, partition, write);
-                    let mut positions = join_all(tables.into_iter().map(write_to)).await;
-                    positions.extend(join_all(others.into_iter().map(write_to)).await);
-                    let positions = positions.into_iter().flatten().collect();
-                    if let Some(coordinator) = coordinator.upgrade() {
-                        // The coordinator may have stopped.
-                        let _ = coordinator.send(Request::MarkersWritten { id, marker_request_id, positions });
+                    request = requests.recv() => {
+                        let Some(request) = request else { return };
+                        let (coordinators, coordinator) = (coordinators.clone(), coordinator.clone());
+                        in_flight.spawn_local(async move {
+                            let MarkerRequest { id, marker_request_id, producer, marker, check, partitions } = request;
+                            let write = MarkerWrite { producer, marker, check };
+                            let positions = write_all(&coordinators, &id, partitions.iter().collect(), write).await;
+        if let Some(coordinator) = coordinator.upgrade() {
+                                // The coordinator may have stopped.
+                                let _ = coordinator.send(Request::MarkersWritten { id, marker_request_id, positions });
+                            }
+                        });
                     }
-                });
-            }
-            Some(_) = in_flight.join_next() => {}
-        }
+                    Some(_) = in_flight.join_next() => {}
+                }
     }
 }
 
-fn is_compacted(server: &Server, topic: &str) -> bool {
-    server
-        .image()
-        .topic(topic)
-        .is_some_and(|it| TopicConfig::resolve(&it.configs, &server.config()).cleanup_policy.compact)
+/// Writes the markers concurrently, or topic by topic if the transaction has an order.
+async fn write_all(
+    coordinators: &Coordinators,
+    id: &str,
+    mut partitions: Vec<&(Str, i32)>,
+    write: MarkerWrite,
+) -> MarkerPositions {
+    let (orders, mut in_flight, mut positions) =
+        (&coordinators.server.marker_orders, FuturesUnordered::new(), Vec::new());
+    let write_to = |partition| write_with_retry(coordinators, partition, write);
+    let in_order = async {
+        for (index, topic) in (0..).zip(orders.topics(id)).filter(|_| write.marker.committed) {
+            orders.wait_for_release(id, index).await;
+            in_flight.extend(partitions.extract_if(.., |it| *it.0 == *topic).map(write_to));
+            while let Some(position) = in_flight.next().await {
+                positions.push(position);
+            }
+        }
+    };
+    let _ = tokio::time::timeout(ORDER_TIMEOUT, in_order).await;
+    orders.remove(id);
+    in_flight.extend(partitions.into_iter().map(write_to));
+    positions.into_iter().chain(in_flight.collect::<Vec<_>>().await).flatten().collect()
 }
 
 /// Writes a marker to one partition, retrying until it succeeds or the partition is deleted.
@@ -248,7 +261,9 @@ async fn propose_marker(
     MarkerWrite { producer, marker, check: marker_check }: MarkerWrite,
     condition: EndCondition,
 ) -> Result<ProposalOutcome, BatchError> {
-    let batch = marker.batch(producer.id, producer.epoch, now_ms())?;
+    // Inserted rows can have any time. A marker among them must not affect seeks by time, or retention.
+    let timestamp = if is_insert(producer.id) { NO_TIMESTAMP } else { now_ms() };
+    let batch = marker.batch(producer.id, producer.epoch, timestamp)?;
     let header = BatchHeader::parse(&batch)?;
     let (ticket, response) = Ticket::new();
     let proposal = ReplicaCommand::Propose {

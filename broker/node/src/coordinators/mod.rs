@@ -67,16 +67,21 @@ impl Coordinators {
             unknown_outcomes: UnknownOutcomes::default(),
         })
     }
+}
 
-    /// The node that coordinates a group or transactional id: the leader of the key's partition of
-    /// `topic`. [`NO_LEADER`] if there is currently none.
-    fn find_coordinator(&self, topic: &str, key: &str) -> i32 {
-        let image = self.server.image();
-        let Some(topic) = image.topic(topic) else { return NO_LEADER };
-        let partition = i32::try_from(partition_of(key, topic.partitions.len())).unwrap_or(0);
-        let leader = self.server.leader_of(GroupId { topic_id: topic.id, partition });
-        leader.map_or(NO_LEADER, |report| report.leader)
-    }
+/// The node that coordinates a group or transactional id: the leader of the key's partition of
+/// `topic`. [`NO_LEADER`] if there is currently none.
+fn find_coordinator(server: &Server, topic: &str, key: &str) -> i32 {
+    let image = server.image();
+    let Some(topic) = image.topic(topic) else { return NO_LEADER };
+    let partition = i32::try_from(partition_of(key, topic.partitions.len())).unwrap_or(0);
+    let leader = server.leader_of(GroupId { topic_id: topic.id, partition });
+    leader.map_or(NO_LEADER, |report| report.leader)
+}
+
+/// The node that coordinates a transactional id, or [`NO_LEADER`].
+pub fn transaction_coordinator(server: &Server, id: &str) -> i32 {
+    find_coordinator(server, STATE_TOPIC, id)
 }
 
 impl TopicObserver for Coordinators {

@@ -286,7 +286,7 @@ impl Coordinators {
     ) -> Result<Snapshot, ErrorCode> {
         let started = Instant::now();
         loop {
-            let result = match self.find_coordinator(OFFSETS_TOPIC, &key.0) {
+            let result = match super::find_coordinator(&self.server, OFFSETS_TOPIC, &key.0) {
                 NO_LEADER => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
                 node if node == self.server.node_id => {
                     self.call_local_coordinator(key.clone(), is_initial, state.clone()).await

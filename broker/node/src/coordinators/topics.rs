@@ -54,7 +54,9 @@ pub fn create(
         let mut placer = Placer::new(image, |node| writable_brokers.contains_key(&node));
         let replication_factor = i16::try_from(placer.brokers()).unwrap_or(i16::MAX).min(replication_factor);
         let partitions = placement::assign_new_topic(&mut placer, config, partitions, replication_factor)?;
-        placement::check_capacity(image, 0, partitions.len(), config.leat_max_partitions)?;
+        if name != STATE_TOPIC {
+            placement::check_capacity(image, 0, partitions.len(), config.leat_max_partitions)?;
+        }
         Ok(partitions)
     };
     Some(assign().map(|partitions| {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use leat_coordinator::transactions::{Operation, Producer, Request, STATE_TOPIC};
+use leat_coordinator::transactions::{Operation, Producer, Request};
 use leat_protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
@@ -113,7 +113,7 @@ async fn verify(
         add_if_missing: transaction.supported_operation == SupportedOperation::ImplicitAdd,
     };
     let server = &coordinators.server;
-    match coordinators.find_coordinator(STATE_TOPIC, id) {
+    match super::transaction_coordinator(&coordinators.server, id) {
         NO_LEADER => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
         node if node == server.node_id => handle_verification(coordinators, &request).await,
         node => {

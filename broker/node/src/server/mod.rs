@@ -22,6 +22,7 @@ pub use self::holds::TrimLimit;
 use crate::audit::Audit;
 use crate::gateway::{self, Gateway};
 use crate::holds::RetentionHold;
+use crate::inserts::MarkerOrders;
 use crate::listeners::ClientListener;
 use crate::metrics::Metrics;
 use crate::partition::{NO_LEADER, Partition, Registry, State};
@@ -48,6 +49,7 @@ pub struct Server {
     pub cluster_id: String,
     pub peers: Arc<Peers>,
     pub gateway: Gateway,
+    pub marker_orders: MarkerOrders,
     pub env: Env,
     /// The data directory, and its id.
     pub directory: PathBuf,
@@ -143,6 +145,7 @@ impl Server {
         let ServerParts { listeners, metadata, hard_states, inventory, pool, store, strays, shard_count, .. } = parts;
         Arc::new(Server {
             gateway: Gateway::default(),
+            marker_orders: MarkerOrders::default(),
             node_id: config.node_id,
             cluster_id,
             failed: peers.failed.clone(),

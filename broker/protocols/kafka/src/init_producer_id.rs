@@ -9,13 +9,11 @@ use super::{context::Context, transactions};
 pub(crate) async fn handle(context: &Context, request: InitProducerIdRequest, version: i16) -> InitProducerIdResponse {
     let producer = async {
         check(&request)?;
-        let new_producer_id = context.server.next_producer_id().await?;
         match &request.transactional_id {
             Some(transactional_id) => {
-                transactions::init_producer_id::init(context, transactional_id, &request, version, new_producer_id)
-                    .await
+                transactions::init_producer_id::init(context, transactional_id, &request, version).await
             }
-            None => Ok((new_producer_id, 0)),
+            None => Ok((context.server.next_producer_id().await?, 0)),
         }
     };
     respond(producer.await)

@@ -40,7 +40,7 @@ use super::validation_queue::Progress;
 use super::{encode, legacy};
 use leat_node::clock::now_ms;
 use leat_node::coordinators::{self, Coordinators, SupportedOperation, TransactionToVerify};
-use leat_node::gateway::SQL_CLIENT_ID;
+use leat_node::inserts;
 use leat_node::partition::{Partition, State};
 use leat_node::shard::{ReplicaCommand, ShardHandle, Ticket};
 use leat_node::view::Node;
@@ -105,7 +105,7 @@ struct DecodedTopic {
 /// still shares it, as the header's client id does.
 fn decode(header: RequestHeader, frame: Bytes, body: Bytes) -> Result<DecodedRequest, CloseReason> {
     let version = header.api_version;
-    let has_sql_client_id = header.client_id.as_deref() == Some(SQL_CLIENT_ID);
+    let has_sql_client_id = header.client_id.as_deref() == Some(inserts::CLIENT_ID);
     drop(header);
     let mut reader = Reader::new(body);
     let request = match version {

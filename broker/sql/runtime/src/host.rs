@@ -74,11 +74,11 @@ impl Pipelines {
         let config = server.config();
         let (memory_bytes, state_bytes) = (config.leat_memory_bytes, config.leat_pipeline_memory_bytes);
         let backend = Backend::new(Box::new(files), state_bytes);
-        Arc::new(Pipelines {
+        Arc::new_cyclic(|pipelines| Pipelines {
             catalog: Mutex::default(),
             migrations: tokio::sync::RwLock::default(),
             metadata_sync: MetadataSync::default(),
-            writer: Writer::new(server.clone()),
+            writer: Writer::new(pipelines.clone()),
             connectors: Default::default(),
             inferred_columns: Default::default(),
             sample_cache: Arc::default(),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use leat_formats::Warning;
 use leat_metadata::record::ReasonCode;
-use leat_metadata::{PipelineTopicIds, SQL_REVISION_LEVEL, Statement};
+use leat_metadata::{INSERT_LEVEL, PipelineTopicIds, SQL_REVISION_LEVEL, Statement};
 use leat_operators::stage::{MergeCounts, SourceCounts};
 use leat_pipeline::operator::OperatorId;
 use leat_plan::Stage;
@@ -203,6 +203,7 @@ fn to_wire(report: &StageReport, level: u32) -> ReportedStage {
         lacks_counts: status.lacks_counts,
         state_bytes: status.state_bytes,
         spilled_bytes: status.spilled_bytes,
+        is_drained: level >= INSERT_LEVEL && !status.is_delivering,
         stop_reason: status.stop_reason.clone(),
         stop_code: (level >= SQL_REVISION_LEVEL).then_some(status.stop_code.into()),
         nodes: status.node_counts.iter().copied().map(node_to_wire).collect(),
@@ -248,6 +249,7 @@ fn from_wire(reported: &ReportedStage) -> Option<StageReport> {
         lacks_counts: reported.lacks_counts,
         state_bytes: reported.state_bytes,
         spilled_bytes: reported.spilled_bytes,
+        is_delivering: !reported.is_drained,
         stop_reason: reported.stop_reason.clone(),
         stop_code: match reported.stop_code {
             Some(code) => ReasonCode::try_from(code).unwrap_or_default(),

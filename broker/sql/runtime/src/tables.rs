@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use leat_node::inserts::is_insert;
 use leat_node::partition::Partition;
 use leat_node::server::Server;
 use leat_storage::GroupId;
@@ -27,7 +28,11 @@ pub async fn catch_up(server: &Server, group: GroupId) -> Result<(i64, Option<Ar
     server.shard(&partition).open(&partition).await;
     let reached = tokio::time::timeout(LEADER_TIMEOUT, wait_for_offset(&partition, end_offset)).await;
     reached.map_err(|_| Error::ReplicaBehind { partition: partition.dir_name().to_string(), upto: end_offset })?;
+    let deadline = Instant::now() + LEADER_TIMEOUT;
     wait_for_transactions(&partition, end_offset).await;
+    while Instant::now() < deadline && has_open_insert(server, &partition, end_offset).await {
+        wait_for_transactions(&partition, end_offset).await;
+    }
     Ok((end_offset, Some(partition)))
 }
 
@@ -37,6 +42,15 @@ pub(crate) async fn wait_for_transactions(partition: &Partition, offset: i64) {
     while partition.first_unstable_offset() < offset && Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether the transaction of an `INSERT` is open before an offset. Unlike a client's, it ends soon.
+pub(crate) async fn has_open_insert(server: &Server, partition: &Arc<Partition>, offset: i64) -> bool {
+    if partition.first_unstable_offset() >= offset {
+        return false;
+    }
+    let open = server.shard(partition).inspect(partition, |replica| replica.producers().open_transactions()).await;
+    open.iter().flatten().any(|it| it.first_offset < offset && is_insert(it.producer_id))
 }
 
 /// Waits until a replica can be read up to an offset: a record may be committed on other nodes

@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use leat_admin::{Admin, Caller};
 use leat_config::topic::TopicConfig;
 use leat_metadata::ErrorKind;
 use leat_metadata::quota::QuotaType;
@@ -20,8 +19,6 @@ use leat_values::SqlState;
 
 use super::topics::require;
 use super::{Event, EventSender, Failure, ScriptError};
-
-const TRANSACTION_TOPIC: &str = "__transaction_state";
 
 /// Validated records that are not yet written.
 #[derive(Debug, Clone, PartialEq)]
@@ -121,25 +118,18 @@ pub(super) async fn write(pipelines: &Pipelines, group: GroupId, records: &[NewR
 }
 
 async fn write_all(pipelines: &Pipelines, records: WriteSet) -> Result<(), Failure> {
-    // The producer would create the topic too, but it does not learn why that fails.
-    if records.needs_transaction()
-        && pipelines.server.image().topic(TRANSACTION_TOPIC).is_none()
-        && let Err(error) =
-            Admin::new(&pipelines.server).create_coordinator_topic(&Caller::internal(), TRANSACTION_TOPIC).await
-        && error.kind() != ErrorKind::Retriable
-    {
-        let message =
-            format!("these rows need a transaction, and topic {TRANSACTION_TOPIC} cannot be created: {error}");
-        return Err(Failure::new(error.kind(), message));
-    }
+    // Not retriable, because a retry could duplicate the rows.
+    let unknown = |reason: &str, outcome: &str| {
+        Failure::new(ErrorKind::Internal, reason.trim_end_matches('.'))
+            .with_hint(&format!("{outcome}: check which before you repeat the statement."))
+            .with_state(SqlState::STATEMENT_COMPLETION_UNKNOWN)
+    };
     pipelines.writer.write(records).await.map_err(|error| match error {
         WriteError::NotWritten(kind, reason) => {
             Failure::new(kind, reason.trim_end_matches('.')).with_hint("No row is written.")
         }
-        // Not retriable, because a retry could duplicate the rows.
-        WriteError::UnknownOutcome(reason) => Failure::new(ErrorKind::Internal, reason.trim_end_matches('.'))
-            .with_hint("Either all rows are written or none: check which before you repeat the statement.")
-            .with_state(SqlState::STATEMENT_COMPLETION_UNKNOWN),
+        WriteError::UnknownOutcome(reason) => unknown(&reason, "Either all rows are written or none"),
+        WriteError::Incomplete(reason) => unknown(&reason, "Some rows may be written"),
     })
 }
 

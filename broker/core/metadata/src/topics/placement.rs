@@ -93,12 +93,14 @@ pub fn validate_replication_factor(placements: &[Placement], factor: usize) -> R
 
 /// Checks that `additional` partitions fit within the cluster's limit.
 pub fn check_capacity(image: &Image, already_planned: u64, additional: usize, max: u32) -> Result<(), ApiError> {
-    if image.partition_count() + already_planned + additional as u64 <= u64::from(max) {
+    // An `INSERT` can need this topic at any time, so it is exempt.
+    let exempt = image.topic("__transaction_state").map_or(0, |topic| topic.partitions.len() as u64);
+    let count = image.partition_count() - exempt + already_planned;
+    if count + additional as u64 <= u64::from(max) {
         return Ok(());
     }
     let message = format!(
-        "The cluster has {} partitions and may have {max} (leat.max.partitions); {additional} more are too many.",
-        image.partition_count() + already_planned
+        "The cluster has {count} partitions and may have {max} (leat.max.partitions); {additional} more are too many."
     );
     Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message))
 }

@@ -296,6 +296,9 @@ pub struct ReportedStage {
     /// The `ReasonCode` of `stop_reason`. From feature level 6.
     #[prost(int32, optional, tag = "43")]
     pub stop_code: Option<i32>,
+    /// All emissions so far are acknowledged. From feature level 6.
+    #[prost(bool, tag = "44")]
+    pub is_drained: bool,
 }
 
 /// The counters of one node of a graph, in the order in which the graph defines them.

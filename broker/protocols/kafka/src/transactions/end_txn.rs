@@ -6,7 +6,7 @@ use leat_protocol::ErrorCode;
 use leat_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 
 use super::super::context::Context;
-use super::{PRODUCER_FENCED_VERSION, call_coordinator, error_for_client};
+use super::{PRODUCER_FENCED_VERSION, call_coordinator, error_for_client, next_producer_id};
 
 /// First version whose producers continue with a bumped epoch (KIP-890).
 const EPOCH_BUMP_VERSION: i16 = 5;
@@ -43,7 +43,8 @@ async fn end_and_bump_epoch(
     producer: Producer,
 ) -> Result<Producer, ErrorCode> {
     // A new producer id is needed only when the epoch is about to overflow.
-    let new_producer_id = if producer.epoch >= i16::MAX - 1 { context.server.next_producer_id().await? } else { -1 };
+    let new_producer_id =
+        if producer.epoch >= i16::MAX - 1 { next_producer_id(context, &request.transactional_id).await? } else { -1 };
     let committed = request.committed;
     call_coordinator(context, &request.transactional_id, |reply| Operation::EndWithEpochBump {
         producer,

@@ -6,19 +6,17 @@ use leat_protocol::messages::init_producer_id::InitProducerIdRequest;
 use leat_protocol::{ErrorCode, Str};
 
 use super::super::context::Context;
-use super::{call_coordinator, error_for_client};
+use super::{call_coordinator, error_for_client, next_producer_id};
 
 /// First version whose clients understand PRODUCER_FENCED.
 const PRODUCER_FENCED_VERSION: i16 = 4;
 
-/// Initializes a transactional producer. `new_producer_id` is a freshly allocated id, in case the
-/// coordinator needs one. Usually it does not, and discarding the id is harmless.
+/// Initializes a transactional producer.
 pub(crate) async fn init(
     context: &Context,
     transactional_id: &Str,
     request: &InitProducerIdRequest,
     version: i16,
-    new_producer_id: i64,
 ) -> Result<(i64, i16), ErrorCode> {
     let timeout_ms = request.transaction_timeout_ms;
     if !(1..=context.server.config().transaction_max_timeout_ms).contains(&timeout_ms) {
@@ -26,6 +24,8 @@ pub(crate) async fn init(
     }
     let current = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let current = Some(current).filter(|current| current.id >= 0);
+    // The coordinator usually needs no new id, and discarding one is harmless.
+    let new_producer_id = next_producer_id(context, transactional_id).await?;
     let assigned = call_coordinator(context, transactional_id, |reply| Operation::Init {
         timeout_ms,
         expected: current,

@@ -15,6 +15,7 @@ pub(super) mod write_txn_markers;
 use std::collections::BTreeSet;
 
 use leat_coordinator::transactions::{Operation, Producer, ReplySender, Request, Transactions};
+use leat_node::inserts;
 use leat_protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
@@ -24,6 +25,12 @@ use super::groups::{NAME_BYTES_MAX, copy_str};
 /// First version of AddPartitionsToTxn, AddOffsetsToTxn and EndTxn whose clients understand
 /// PRODUCER_FENCED.
 const PRODUCER_FENCED_VERSION: i16 = 2;
+
+/// Allocates a producer id for a transactional id.
+async fn next_producer_id(context: &Context, transactional_id: &str) -> Result<i64, ErrorCode> {
+    let is_insert = context.caller().is_internal() && transactional_id.starts_with(inserts::CLIENT_ID);
+    Ok(context.server.next_producer_id().await? + if is_insert { inserts::PRODUCER_ID_BASE } else { 0 })
+}
 
 /// Sends an operation to the coordinator of a transactional id and waits for the result.
 async fn call_coordinator<R>(

@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use leat_metadata::ApiError;
+use leat_node::inserts::MarkerOrder;
 use leat_node::peers::{PeerRequest, PeerResponse};
 use leat_node::server::Server;
 use leat_protocol::ErrorCode;
@@ -63,7 +64,7 @@ struct Request {
     /// The partition of a read.
     #[prost(message, optional, tag = "1")]
     group: Option<Group>,
-    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     operation: Option<Operation>,
 }
 
@@ -84,6 +85,9 @@ enum Operation {
     /// The value is unused.
     #[prost(bool, tag = "8")]
     ConnectorReports(bool),
+    /// From feature level 6.
+    #[prost(message, tag = "9")]
+    OrderMarkers(MarkerOrder),
 }
 
 async fn send<R: Message + Default>(server: &Server, node: i32, request: Request) -> Result<R, Error> {
@@ -99,6 +103,10 @@ pub(crate) async fn connector_reports(server: &Server, node: i32) -> Result<Tabl
     send(server, node, Request { group: None, operation: Some(Operation::ConnectorReports(true)) }).await
 }
 
+pub(crate) async fn order_markers(server: &Server, node: i32, order: MarkerOrder) -> Result<(), Error> {
+    send(server, node, Request { group: None, operation: Some(Operation::OrderMarkers(order)) }).await
+}
+
 /// Handles [`PeerRequest::Query`].
 pub async fn handle_request(pipelines: &Pipelines, request: Bytes) -> Result<PeerResponse, ApiError> {
     let Ok(Request { group, operation: Some(operation) }) = Request::decode(request) else {
@@ -112,6 +120,10 @@ pub async fn handle_request(pipelines: &Pipelines, request: Bytes) -> Result<Pee
         Operation::Watch(watch) => watch.serve(&pipelines.server).await.encode_to_vec().into(),
         Operation::List(selection) => registry.list(&selection).encode_to_vec().into(),
         Operation::Terminate(selection) => registry.terminate(&selection).encode_to_vec().into(),
+        Operation::OrderMarkers(order) => {
+            pipelines.server.marker_orders.set(order);
+            Bytes::new()
+        }
         Operation::ConnectorReports(_) => pipelines.connectors.statuses.reports().encode_to_vec().into(),
     };
     Ok(PeerResponse { index: 0, body })

@@ -225,7 +225,7 @@ async fn serve<R: Read, T: Send + 'static>(
     finish: fn(R::Response) -> T,
 ) -> Result<T, Error> {
     let log_id = partition.log_id();
-    meet(&partition, request.precondition()).await?;
+    meet(&pipelines.server, &partition, request.precondition()).await?;
     if let Some(response) = request.read_cached(&partition, &pipelines.queries.key_indexes) {
         return Ok(finish(response));
     }
@@ -251,7 +251,7 @@ async fn serve<R: Read, T: Send + 'static>(
     if is_same_log { result } else { Err(unavailable("its replica was closed")) }
 }
 
-async fn meet(partition: &Arc<Partition>, precondition: Precondition) -> Result<(), Error> {
+async fn meet(server: &Server, partition: &Arc<Partition>, precondition: Precondition) -> Result<(), Error> {
     let Precondition { offset, term, awaits_transactions } = precondition;
     if term > 0 && is_rollback(term, last_term(partition)) {
         let message = "it was restored or recovered, and may have lost records that the query has read; run the \
@@ -262,6 +262,10 @@ async fn meet(partition: &Arc<Partition>, precondition: Precondition) -> Result<
     caught_up.map_err(|_| unavailable(&format!("no reachable replica has reached offset {offset}")))?;
     if awaits_transactions {
         tables::wait_for_transactions(partition, offset).await;
+        // A read that ended there could return some rows of a committed statement without the others.
+        if tables::has_open_insert(server, partition, offset).await {
+            return Err(unavailable("the transaction of an INSERT is still open; see `leat transaction list`"));
+        }
     }
     Ok(())
 }

@@ -4,22 +4,25 @@
 //! The producers have a thread of their own, which starts with the first write. So neither a
 //! cancelled statement nor a long compilation leaves a transaction open.
 
+mod joins;
+mod mixed_cluster;
 mod pool;
 mod write_set;
 
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use leat_metadata::ErrorKind;
-use leat_node::server::Server;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinSet, LocalSet};
 
+use self::joins::JoinOrder;
 use self::pool::{IDLE_TIMEOUT, Pool};
 pub use self::write_set::{WriteSet, fits_batch};
+use crate::Pipelines;
 
 /// How long each step of a write waits: for leaders, a producer, in-sync replicas or the coordinator.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -36,6 +39,8 @@ pub enum WriteError {
     NotWritten(ErrorKind, String),
     /// Either all records are committed, or none.
     UnknownOutcome(String),
+    /// Any of the records may be committed. Only in a cluster with brokers of release 0.4.0.
+    Incomplete(String),
 }
 
 impl WriteError {
@@ -49,7 +54,7 @@ type Request = (WriteSet, oneshot::Sender<Result<(), WriteError>>);
 /// The writer of one broker.
 #[derive(Debug)]
 pub struct Writer {
-    server: Arc<Server>,
+    pipelines: Weak<Pipelines>,
     state: Mutex<State>,
 }
 
@@ -62,8 +67,8 @@ enum State {
 }
 
 impl Writer {
-    pub(crate) fn new(server: Arc<Server>) -> Writer {
-        Writer { server, state: Mutex::new(State::Unused) }
+    pub(crate) fn new(pipelines: Weak<Pipelines>) -> Writer {
+        Writer { pipelines, state: Mutex::new(State::Unused) }
     }
 
     /// Returns once the records are committed. The write continues if the future is dropped.
@@ -85,9 +90,10 @@ impl Writer {
     }
 
     fn start(&self) -> std::io::Result<State> {
-        let (server, (requests, receiver)) = (self.server.clone(), mpsc::unbounded_channel());
+        let pipelines = self.pipelines.upgrade().ok_or_else(|| std::io::Error::other(STOPPING))?;
+        let (requests, receiver) = mpsc::unbounded_channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let run = move || LocalSet::new().block_on(&runtime, serve(server, receiver));
+        let run = move || LocalSet::new().block_on(&runtime, serve(pipelines, receiver));
         Ok(State::Running(requests, thread::Builder::new().name("leat-sql-writer".into()).spawn(run)?))
     }
 
@@ -101,21 +107,42 @@ impl Writer {
     }
 }
 
-async fn serve(server: Arc<Server>, mut requests: mpsc::UnboundedReceiver<Request>) {
-    let (idempotent, transactional) = (Rc::new(Pool::idempotent()), Rc::new(Pool::transactional(server.node_id)));
+/// The state of the writer's thread.
+struct Worker {
+    pipelines: Arc<Pipelines>,
+    idempotent: Pool,
+    transactional: Pool,
+    join_order: JoinOrder,
+}
+
+impl Worker {
+    async fn write(&self, records: &WriteSet) -> Result<(), WriteError> {
+        let (server, joins) = (&self.pipelines.server, self.join_order.joins_of(&self.pipelines, records));
+        joins.wait_for_earlier_writes().await;
+        if mixed_cluster::needs_appends(server, records) {
+            return mixed_cluster::append(server, records).await;
+        }
+        let pool = if records.needs_transaction() { &self.transactional } else { &self.idempotent };
+        pool.write(server, records, &joins).await
+    }
+}
+
+async fn serve(pipelines: Arc<Pipelines>, mut requests: mpsc::UnboundedReceiver<Request>) {
+    let (idempotent, transactional) = (Pool::new(), Pool::new());
+    let worker = Rc::new(Worker { pipelines, idempotent, transactional, join_order: JoinOrder::default() });
     let (mut writes, mut expiry) = (JoinSet::new(), tokio::time::interval(IDLE_TIMEOUT));
     loop {
         tokio::select! {
             request = requests.recv() => {
                 let Some((records, reply)) = request else { break };
-                let pool = if records.needs_transaction() { transactional.clone() } else { idempotent.clone() };
-                let server = server.clone();
-                writes.spawn_local(async move { drop(reply.send(pool.write(&server, &records).await)) });
+                let worker = worker.clone();
+                writes.spawn_local(async move { drop(reply.send(Box::pin(worker.write(&records)).await)) });
             }
             Some(_) = writes.join_next() => {}
             _ = expiry.tick() => {
-                idempotent.close_idle();
-                transactional.close_idle();
+                worker.idempotent.close_idle();
+                worker.transactional.close_idle();
+                worker.join_order.remove_dropped(&worker.pipelines.server.image());
             }
         }
     }
