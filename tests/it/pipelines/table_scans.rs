@@ -17,7 +17,7 @@ async fn scans_lookups_and_limits_return_the_first_rows_by_key() {
     let cluster = Cluster::start(2, &["leat.pipeline.memory.bytes=1048576"]);
     let mut sessions = [1, 2].map(|node| Sql::new(cluster.http_address(node)));
     let table = "CREATE TABLE docs (id STRING PRIMARY KEY, n INT, body STRING)
-                 WITH (kafka_topic='docs', value_format='JSON', partitions=2, replicas=1);";
+                 WITH (kafka_topic='docs', value_format='JSON', partitions=4, replicas=1);";
     sessions[0].execute(table).await.expect("a table");
     sessions[1].execute("ASSERT TABLE docs TIMEOUT 60 SECONDS;").await.expect("a table");
     let producer = Producer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a producer");
@@ -28,7 +28,7 @@ async fn scans_lookups_and_limits_return_the_first_rows_by_key() {
         for number in (0..700).map(|index| index * 37 % 700).filter(|number| round == 0 || number % 50 != round) {
             // Keys move between partitions, and the second round deletes most of the first ones.
             let key = format!("k{number}");
-            let record = ProducerRecord::to("docs").key(key.clone()).partition((number + round) % 2);
+            let record = ProducerRecord::to("docs").key(key.clone()).partition((number + round) % 4);
             let mut record = record.timestamp(now_ms + i64::from(round));
             if round == 1 && key.as_str() < "k4" {
                 model.remove(&key);

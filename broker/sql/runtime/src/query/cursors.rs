@@ -123,7 +123,7 @@ pub struct Cursors<'a> {
     last_cursors: Vec<usize>,
     watches: FuturesUnordered<LocalBoxFuture<'a, WatchOutcome>>,
     watched_nodes: BTreeSet<i32>,
-    prefetcher: Prefetcher,
+    prefetcher: Prefetcher<FetchResponse>,
     has_read: bool,
     last_entry_at: Instant,
     notices: Vec<Notice>,
@@ -233,11 +233,14 @@ impl<'a> Cursors<'a> {
         if !std::mem::replace(&mut self.has_read, true) || self.prefetcher.contains(index) || !is_eligible(first) {
             return;
         }
+        // A scan that sets the size of its reads accepts any.
+        let bytes_max = if first.next.bytes_max > 0 { prefetch::READ_BYTES } else { 0 };
         let reads = (self.cursors.iter().enumerate().skip(index).take(prefetch::PARTITIONS_MAX))
             .take_while(|(other, cursor)| *other == index || cursor.group.partition > 0)
             .filter(|(_, cursor)| is_eligible(cursor))
-            .map(|(other, cursor)| (other, cursor.group, cursor.next));
-        Box::pin(self.prefetcher.fetch(pipelines, &self.account, reads, first.next.bytes_max > 0)).await;
+            .map(|(other, cursor)| (other, cursor.group, Fetch { bytes_max, ..cursor.next }));
+        let memory_bytes = |it: &FetchResponse| (it.encoded_len() + size_of_val(&it.entries[..])) as u64;
+        Box::pin(self.prefetcher.fetch(pipelines, &self.account, reads, memory_bytes)).await;
     }
 
     /// The next entries of a cursor, with their memory; `None` if there are none now.

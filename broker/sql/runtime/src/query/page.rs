@@ -72,6 +72,10 @@ impl Indexer {
 }
 
 impl Page {
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.records.iter().map(|it| (size_of::<KeyedRecord>() + it.encoded_len()) as u64).sum()
+    }
+
     /// Takes the records of the first batches.
     fn scan(&mut self, read: Option<(Vec<Bytes>, i64)>, indexer: &mut Indexer) -> Result<(), Error> {
         let (batches, mut next_offset) = read.unwrap_or((Vec::new(), self.next.end_offset));

@@ -1,6 +1,7 @@
 //! Reads the records of a range of keys from a table's topic, in pages. The replica filters them, so
 //! a lookup transfers only its rows.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,6 +18,7 @@ use prost::Message;
 use super::cursors::CONCURRENT_SEEKS_MAX;
 use super::key_index::{KeyColumns, LOOKUP_KEYS_MAX};
 use super::page::{Page, PageRequest};
+use super::prefetch::{self, Prefetcher};
 use super::replica::{self, START_TIMEOUT, cannot_read};
 use crate::account::{Account, Reservation};
 use crate::{Error, Pipelines};
@@ -100,14 +102,14 @@ impl KeyedRecord {
     }
 }
 
-/// A scan of all partitions, one after another. It includes everything that was acknowledged before
-/// it was opened.
-#[derive(Debug, Clone)]
+/// A scan of all partitions. It includes everything that was acknowledged before it was opened.
+#[derive(Debug)]
 pub struct TableScan<'a> {
     pipelines: &'a Pipelines,
     topic: &'a Topic,
-    /// The partitions that remain, the next one last.
-    remaining: Vec<(GroupId, PageRequest)>,
+    /// The partitions that remain, the next one first.
+    remaining: VecDeque<(GroupId, PageRequest)>,
+    prefetcher: Prefetcher<Page>,
     ends_at_open_transaction: bool,
 }
 
@@ -127,9 +129,22 @@ impl<'a> TableScan<'a> {
             let end_offset = end_offset.map_err(|error| cannot_read(&topic.name, group, error.into()))?;
             Ok((group, PageRequest { end_offset, ..PageRequest::default() }))
         };
-        let partitions = stream::iter(partitions.rev());
-        let remaining = partitions.map(open).buffered(CONCURRENT_SEEKS_MAX).try_collect().await?;
-        Ok(TableScan { pipelines, topic, remaining, ends_at_open_transaction: false })
+        let mut remaining: VecDeque<_> =
+            stream::iter(partitions).map(open).buffered(CONCURRENT_SEEKS_MAX).try_collect().await?;
+        remaining.retain(|(_, request)| request.end_offset > 0);
+        Ok(TableScan {
+            pipelines,
+            topic,
+            remaining,
+            prefetcher: Prefetcher::default(),
+            ends_at_open_transaction: false,
+        })
+    }
+
+    /// A scan with the same positions and ends, for another range of keys.
+    #[must_use]
+    pub fn fork(&self) -> TableScan<'a> {
+        TableScan { remaining: self.remaining.clone(), prefetcher: Prefetcher::default(), ..*self }
     }
 
     /// Whether a partition so far is read only up to the start of an open transaction.
@@ -144,19 +159,47 @@ impl<'a> TableScan<'a> {
         account: &Arc<Account>,
         range: &mut KeyRange,
     ) -> Result<Option<(i32, Vec<KeyedRecord>, Reservation)>, Error> {
-        while let Some((group, request)) = self.remaining.pop() {
-            if request.offset < request.end_offset {
+        self.prefetch(account, range).await;
+        let Some((group, request)) = self.remaining.pop_front() else { return Ok(None) };
+        let (Page { records, next }, reservation) =
+            if let Some(((page, _), reservation)) = self.prefetcher.take(index(group)) {
+                (page, reservation)
+            } else {
                 let request = PageRequest { range: range.clone(), ..request };
                 let mut reservation = replica::reserve(account, range.is_lookup()).await?;
                 let page = replica::read_with_retry(self.pipelines, account, group, &request).await;
-                let Page { records, next } = page.map_err(|error| cannot_read(&self.topic.name, group, error))?;
-                range.last = next.range.last.as_deref().map(Bytes::copy_from_slice);
-                self.ends_at_open_transaction |= next.ends_at_open_transaction;
-                self.remaining.push((group, next));
-                reservation.set(records.iter().map(|it| (size_of::<KeyedRecord>() + it.encoded_len()) as u64).sum());
-                return Ok(Some((group.partition, records, reservation)));
+                let page = page.map_err(|error| cannot_read(&self.topic.name, group, error))?;
+                reservation.set(page.memory_bytes());
+                (page, reservation)
+            };
+        // The range may have been narrowed since the page was requested.
+        range.last = range.last.iter().chain(&next.range.last).min().map(|last| Bytes::copy_from_slice(last));
+        self.ends_at_open_transaction |= next.ends_at_open_transaction;
+        if next.offset < next.end_offset {
+            // Remote partitions take turns, so that their later pages share round trips too.
+            match self.pipelines.server.partition_of(group) {
+                Some(_) => self.remaining.push_front((group, next)),
+                None => self.remaining.push_back((group, next)),
             }
         }
-        Ok(None)
+        Ok(Some((group.partition, records, reservation)))
     }
+
+    /// If the next page is on another broker, reads those of the following partitions with it.
+    async fn prefetch(&mut self, account: &Arc<Account>, range: &KeyRange) {
+        let pipelines = self.pipelines;
+        let is_remote = |group: GroupId| pipelines.server.partition_of(group).is_none();
+        self.prefetcher.release_if_memory_is_short(account);
+        if self.remaining.len() > 1
+            && self.remaining.front().is_some_and(|it| is_remote(it.0) && !self.prefetcher.contains(index(it.0)))
+        {
+            let reads = (self.remaining.iter().filter(|it| is_remote(it.0)).take(prefetch::PARTITIONS_MAX))
+                .map(|(group, request)| (index(*group), *group, PageRequest { range: range.clone(), ..*request }));
+            Box::pin(self.prefetcher.fetch(pipelines, account, reads, Page::memory_bytes)).await;
+        }
+    }
+}
+
+fn index(group: GroupId) -> usize {
+    group.partition.unsigned_abs() as usize
 }

@@ -50,7 +50,7 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
     'listed: {
         let Some(ranges) = listed_ranges(pipelines, pull, columns.as_ref()) else { break 'listed };
         for (index, mut range) in ranges.into_iter().enumerate() {
-            let (mut scan, mut pages) = (scan.clone(), 0);
+            let (mut scan, mut pages) = (scan.fork(), 0);
             while let Some((partition, records, _reservation)) = scan.next_page(account, &mut range).await? {
                 pages += 1;
                 // The first lookup builds the index. If that did not fit, one scan serves all keys.
