@@ -117,7 +117,7 @@ impl Broker {
         // Before any port opens: a broker can wait for its cluster indefinitely.
         let exposures = exposure::assess(&config, None);
         exposures.iter().for_each(exposure::Exposure::log);
-        upgrade::check_peers(&env, &directory, &config)?;
+        let has_older_data = upgrade::check_peers(&env, &directory, &config)?;
         let (sockets, advertised) = listeners::bind(&config)?;
         let addresses: Vec<SocketAddr> = sockets.iter().map(|bound| bound.address).collect();
         if addresses.is_empty() {
@@ -176,6 +176,7 @@ impl Broker {
             store,
             strays: strays.clone(),
             shard_count,
+            has_older_data,
         });
         chunk_source::install(&server);
         if is_stored {

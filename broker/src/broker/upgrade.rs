@@ -2,6 +2,7 @@
 //! runs, so no other code has to know the lower levels.
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use leat_config::Config;
 use leat_maintenance::recovery;
@@ -12,15 +13,17 @@ use leat_storage::Env;
 use super::Broker;
 
 /// Fails if the data directory needs an upgrade while older brokers run. Changes nothing.
-pub(super) fn check_peers(env: &Env, directory: &Path, config: &Config) -> Result<(), Error> {
+/// Returns whether it needs one that a peer may complete first.
+pub(super) fn check_peers(env: &Env, directory: &Path, config: &Config) -> Result<bool, Error> {
     // Later steps report or repair metadata that cannot be read.
     if config.leat_peer_listen.is_some()
         && let Ok((cluster_id, image)) = recovery::stored_image(env, directory)
         && image.needs_upgrade()
     {
         older_release::check(config, &cluster_id, &image)?;
+        return Ok(true);
     }
-    Ok(())
+    Ok(false)
 }
 
 impl Broker {
@@ -30,6 +33,7 @@ impl Broker {
         if !old_image.needs_upgrade() {
             return Ok(());
         }
+        server.has_older_data.store(true, Ordering::Release);
         let mut outcomes = self.until_committed(|| server.commit_records(old_image.plan_upgrade()))?;
         if let Some(Err(rejection)) = outcomes.pop().filter(|_| server.image().needs_upgrade()) {
             return Err(Error::Failed(format!("cannot raise the feature level: {rejection}")));

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::ops::Range;
+use std::path::Path;
 
 use leat_client::sql::Sql;
 use leat_client::{Producer, ProducerRecord};
@@ -13,6 +14,7 @@ use super::{Fixture, fold, read, text};
 use crate::api::Api;
 use crate::cluster::leader;
 use crate::harness::{Cluster, skip_unless_leat, wait_until_async};
+use crate::released::archive::unpack;
 use crate::strays::copy_all;
 
 const NUMBERS: &str = "CREATE STREAM numbers (n INT) WITH (kafka_topic='numbers', value_format='JSON', partitions=1);";
@@ -49,13 +51,17 @@ async fn restored(directories: &[&str], count: usize, is_pipeline_in_backup: boo
         broker.sql.execute(COPY).await.expect("a pipeline");
     }
     send_and_expect(&broker, 2..count).await;
+    restore(&mut broker, backup.path(), directories);
+    broker
+}
+
+fn restore(broker: &mut KillableBroker, backup: &Path, directories: &[&str]) {
     broker.restart(|data| {
         for name in directories {
             fs::remove_dir_all(data.join(name)).expect("a directory");
-            copy_all(&backup.path().join(name), &data.join(name));
+            copy_all(&backup.join(name), &data.join(name));
         }
     });
-    broker
 }
 
 async fn expect_stop(broker: &mut KillableBroker, cause: &str) {
@@ -187,5 +193,39 @@ async fn resume_restarts_a_stopped_pipeline_which_stops_again_if_the_cause_remai
     let notices = broker.sql.execute("RESUME copy").await.expect("a restart").concat();
     assert!(notices.contains("stops again if the cause remains"), "{notices}");
     wait_until_async("a new task stops", async || broker.log().matches(cause).count() > stops).await;
+    broker.stop().await;
+}
+
+/// Release 0.3.0 continued after a rollback without a snapshot, so its targets are ahead at that point.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_upgrade_does_not_stop_a_pipeline_at_an_earlier_rollback() {
+    if skip_unless_leat("an_upgrade_does_not_stop_a_pipeline_at_an_earlier_rollback") {
+        return;
+    }
+    let (sale, total) =
+        ("INSERT INTO sales VALUES ('urn', 1, 4000000000000)", "SELECT total FROM totals WHERE item = 'urn'");
+    let mut broker = KillableBroker::start_in(unpack("be43a59", "alone"), &[]).await;
+    let backup = TempDir::new().expect("a directory");
+    broker.sql.execute(sale).await.expect("a row");
+    super::expect_rows(&broker.sql, total, json!([[1]])).await;
+    broker.restart(|data| copy_all(data, backup.path()));
+    broker.sql.execute(sale).await.expect("a row");
+    super::expect_rows(&broker.sql, total, json!([[2]])).await;
+    restore(&mut broker, backup.path(), &["sales-0", "sales-1"]);
+    broker.sql.execute(sale).await.expect("the same row");
+    expect_stop(&mut broker, "has lost records").await;
+
+    // With the release's metadata, these logs are those of a pipeline that it has continued.
+    restore(&mut broker, &unpack("be43a59", "alone").path().join("data"), &["__cluster_metadata-0"]);
+    wait_until_async("the pipeline continues", async || {
+        broker.log().lines().any(|line| line.contains("may skip results") && line.contains("totals"))
+    })
+    .await;
+    let later = "SELECT total FROM totals WHERE item = 'urn' AND total > 2";
+    wait_until_async("it counts new rows", async || {
+        broker.sql.execute(sale).await.expect("a row");
+        !Fixture::rows_of(&mut broker.sql, later).await.is_empty()
+    })
+    .await;
     broker.stop().await;
 }

@@ -11,7 +11,7 @@ mod waiters;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
@@ -128,6 +128,7 @@ pub struct Partition {
     /// See [`Partition::set_tick_interval_ms`]; 0 for none.
     tick_interval_ms: AtomicU64,
     reader: ArcSwapOption<LogReader>,
+    initial_term: OnceLock<u64>,
     /// Whether records may have been missing from the log when it was opened.
     was_truncated: AtomicBool,
     start_missing: AtomicBool,
@@ -195,6 +196,7 @@ impl Partition {
             restoring: AtomicBool::new(false),
             tick_interval_ms: AtomicU64::new(0),
             reader: ArcSwapOption::empty(),
+            initial_term: OnceLock::new(),
             was_truncated: AtomicBool::new(false),
             start_missing: AtomicBool::new(false),
             awaited_offsets: Mutex::default(),
@@ -488,7 +490,13 @@ impl Partition {
     }
 
     pub(crate) fn set_reader(&self, reader: LogReader) {
+        self.initial_term.get_or_init(|| reader.last_entry().1);
         self.reader.store(Some(Arc::new(reader)));
+    }
+
+    /// The last term in the log when this process first opened it.
+    pub fn initial_term(&self) -> u64 {
+        self.initial_term.get().copied().unwrap_or(0)
     }
 
     /// Whether records may have been missing from the log when it was opened, because its tail was

@@ -115,6 +115,8 @@ pub struct Server {
     /// Set once the broker serves clients.
     is_serving: AtomicBool,
     is_removed: AtomicBool,
+    /// Whether the broker has started on data whose feature level had to be raised.
+    pub has_older_data: AtomicBool,
     /// Set when shutdown starts: no more requests are accepted, and all waits end.
     pub stopping: watch::Sender<bool>,
     /// The fatal error, once one has occurred.
@@ -137,6 +139,7 @@ pub struct ServerParts {
     pub store: Option<Store>,
     pub strays: Arc<Strays>,
     pub shard_count: usize,
+    pub has_older_data: bool,
 }
 
 impl Server {
@@ -196,6 +199,7 @@ impl Server {
             warned_keys: Mutex::default(),
             is_serving: AtomicBool::new(false),
             is_removed: AtomicBool::new(false),
+            has_older_data: AtomicBool::new(parts.has_older_data),
             stopping: watch::Sender::new(false),
         })
     }

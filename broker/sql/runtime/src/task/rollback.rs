@@ -2,10 +2,10 @@
 //! rolled one of them back. The stage then resends what it can, or stops. It skips results
 //! only after `RESUME ... FORCE`.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use leat_metadata::INTEGRITY_LEVEL;
 use leat_metadata::record::ReasonCode;
 use leat_operators::stage::Target;
 use leat_pipeline::operator::sequence_distance;
@@ -42,6 +42,14 @@ impl Task {
             Some(surplus) => Err(TaskExit::RolledBack(format!("{}: {REMEDY}", self.describe_surplus(surplus)))),
             None => Ok(()),
         }
+    }
+
+    /// Whether a release before 0.4.0 has logged the rollback at this index. It continued without a
+    /// snapshot, so its later results look like those of lost records.
+    fn predates_upgrade(&self, index: u64) -> bool {
+        let term = self.partition.reader().and_then(|reader| reader.term_of(index));
+        self.server.has_older_data.load(Ordering::Acquire)
+            && term.is_some_and(|term| term <= self.partition.initial_term())
     }
 
     fn describe_surplus(&self, surplus: &Expectation) -> String {
@@ -189,8 +197,7 @@ impl ActiveTask<'_> {
         let mut surplus = self.task.find_surplus(leader_epoch, sent).await?;
         if let Some(reason) = surplus.first().map(|first| self.task.describe_surplus(first)) {
             let pipeline = &self.task.role.pipeline.name;
-            if self.task.server.image().level() < INTEGRITY_LEVEL {
-                // An earlier release continues without the snapshot, which looks the same.
+            if self.task.predates_upgrade(index) {
                 tracing::warn!(pipeline, reason, "a pipeline may skip results");
                 surplus.clear();
             } else if self.task.is_loss_accepted(index).await? {
