@@ -657,7 +657,7 @@ broker_keys! {
     leat_sql_default_rules: Option<u32> = "leat.sql.default.rules", Kind::Int(1, 3), None, None, Start,
         "The [rules version](sql/rules.md) of new statements in sessions without `SET 'rules'`: 2 runs scripts as \
          release 0.2.0 did. Use the same value on all brokers.",
-        "Not set: the newest version that the cluster's feature level allows.";
+        "Not set: the newest version.";
     leat_pipeline_base_bytes: u64 = "leat.pipeline.base.bytes", long(4096), Bytes, Some("16777216"), Dynamic,
         "Bytes of a partition's log after which a pipeline writes a state snapshot to the log. For a state \
          larger than this, the interval is the size of the state.",

@@ -276,10 +276,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unstored_counts_reach_only_the_peers_that_know_them() {
-        let stored = NodeCounts { assigned: 1, ..NodeCounts::default() };
-        let all = NodeCounts { ties: 2, largest_record_bytes: 3, ..stored };
-        assert_eq!(node_from_wire(&node_to_wire((7, all), true)), Some((7, all)));
-        assert_eq!(node_from_wire(&node_to_wire((7, all), false)), Some((7, stored)));
+    fn unstored_counts_reach_peers() {
+        let all = NodeCounts { assigned: 1, ties: 2, largest_record_bytes: 3, ..NodeCounts::default() };
+        assert_eq!(node_from_wire(&node_to_wire((7, all))), Some((7, all)));
     }
 }

@@ -70,18 +70,13 @@ fn forwards_watermark(plan: &PhysicalPlan) -> bool {
 
 /// Waits, for a limited time, until the running tasks of these pipelines have switched to their
 /// latest generation. A task with a backlog may still switch later, at an entry that it has written.
-/// Returns false on a timeout.
-pub(super) async fn wait_until_switched(pipelines: &Pipelines, names: &[String]) -> bool {
+pub(super) async fn wait_until_switched(pipelines: &Pipelines, names: &[String]) {
     let deadline = Instant::now() + SWITCH_TIMEOUT;
     for name in names {
-        while !has_switched(pipelines, name).await {
-            if Instant::now() >= deadline {
-                return false;
-            }
+        while Instant::now() < deadline && !has_switched(pipelines, name).await {
             tokio::time::sleep(SWITCH_POLL_INTERVAL).await;
         }
     }
-    true
 }
 
 /// Waits, for a limited time, until the tasks of a dropped pipeline have ended.

@@ -38,7 +38,7 @@ pub(super) fn is_grouped(query: &Query) -> bool {
         || (select.having.is_some() && find_all(exprs, is_name).is_empty())
 }
 
-/// Whether brokers below feature level 5 see that a query is grouped.
+/// Whether a query is grouped without extended syntax.
 fn is_plainly_grouped(query: &Query) -> bool {
     let has_group_by = match &query.select.group_by {
         ast::GroupByExpr::Expressions(group_by_exprs, _) => !group_by_exprs.is_empty(),

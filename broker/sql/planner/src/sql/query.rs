@@ -49,7 +49,7 @@ pub struct Query {
     /// A clause that has no meaning in Leat. Semantics versions 1 and 2 ignore it, so it is not a
     /// syntax error.
     pub unsupported_clause: Option<&'static str>,
-    /// Syntax of this query that brokers below feature level 5 cannot parse.
+    /// Syntax of this query that the editions before release 0.4.0 lack.
     pub extended_form: Option<&'static str>,
     /// Its location in the script.
     pub at: Location,

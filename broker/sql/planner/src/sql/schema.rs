@@ -1,7 +1,7 @@
 //! Names that are qualified by a schema. A cluster is one database, which has any name.
 
 use super::cursor::{Cursor, is_word};
-use super::{Error, Identifier, StatementKind};
+use super::{Error, Identifier};
 use leat_values::SqlState;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use std::collections::BTreeSet;
@@ -37,18 +37,6 @@ impl Identifier {
     /// Whether its schema is another than `public`.
     pub fn has_system_schema(&self) -> bool {
         self.schema.is_some_and(|schema| schema != Schema::Public)
-    }
-}
-
-impl StatementKind {
-    /// Whether it creates or reads a relation by a qualified name.
-    pub(crate) fn has_qualified_name(&self) -> bool {
-        let created = match self {
-            StatementKind::Define(define) => Some(&define.name),
-            StatementKind::CreateAs(create) => Some(&create.name),
-            _ => None,
-        };
-        self.source_names().into_iter().chain(created).any(|name| name.schema.is_some())
     }
 }
 

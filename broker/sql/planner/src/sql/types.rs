@@ -92,7 +92,7 @@ const TYPE_NAMES: [&str; 34] = [
 
 /// Parses a type from the string that `sqlparser` prints for it.
 pub(crate) fn parse_type_name(text: &str, at: Location) -> Result<TypeName, Error> {
-    // The casts of times check the feature level of these names themselves.
+    // The casts of times check themselves whether the edition has these names.
     let upper = text.trim().to_ascii_uppercase();
     let unzoned =
         upper.starts_with("TIMESTAMP").then(|| upper.replace("TIMESTAMPTZ", "TIMESTAMP").replace("WITH TIME ZONE", ""));

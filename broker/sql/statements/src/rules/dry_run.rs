@@ -26,7 +26,7 @@ pub(crate) async fn later_refusals(
 ) -> BTreeMap<usize, Failure> {
     let mut refusals = BTreeMap::new();
     let has_pipeline = script.iter().rev().skip(1).any(|it| matches!(it.kind, StatementKind::CreateAs(_)));
-    if !has_pipeline || server.config().leat_sql_default_rules.is_some() {
+    if !has_pipeline || crate::edition::is_chosen(server, session) {
         return refusals;
     }
     let catalog = &visible_catalog();

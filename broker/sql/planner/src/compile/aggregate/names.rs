@@ -3,7 +3,7 @@
 use super::{DEFAULT_COLLECT_LIMIT, SHORT_COLLECT_LIMIT};
 use leat_plan::{Function, Statistic};
 
-/// How a name is compiled. All kinds but `Basic` need feature level 5.
+/// How a name is compiled. All kinds but `Basic` are extended syntax.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Kind {
     /// This function, adapted to the dialect and the constant arguments.

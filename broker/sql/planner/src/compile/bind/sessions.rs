@@ -20,7 +20,7 @@ pub(super) fn session_function(query: &Query) -> Option<&WindowClause> {
     }
 }
 
-/// Whether a query has sessions by other columns than those of its groups. Below feature level 5,
+/// Whether a query has sessions by other columns than those of its groups. In early editions,
 /// `PARTITION BY` is ignored.
 pub(super) fn regroups_sessions(query: &Query, session: &Session) -> bool {
     let Some(clause) = session_function(query).filter(|_| session.corrections().has_partitioned_sessions) else {

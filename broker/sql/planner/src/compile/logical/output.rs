@@ -35,7 +35,7 @@ impl Definition {
     }
 }
 
-/// Completes the action of a statement from feature level 5.
+/// Completes the action of a statement with logical types.
 pub(in crate::compile) fn finish(action: &mut Action, catalog: &Catalog) -> Result<(), Error> {
     match action {
         Action::Create { plan, definition, .. } => {

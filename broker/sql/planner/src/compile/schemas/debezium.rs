@@ -24,7 +24,7 @@ pub struct ChangelogInference<'a> {
 }
 
 impl<'a> ChangelogInference<'a> {
-    /// `None` for any other statement, and below feature level 5.
+    /// `None` for any other statement, and in an edition without changelog tables.
     pub fn of(statement: &'a Statement, session: &Session) -> Option<ChangelogInference<'a>> {
         let StatementKind::Define(define) = &statement.kind else { return None };
         let (definition, ..) = without_columns(define, session).ok()?;

@@ -60,7 +60,7 @@ impl Session {
     }
 
     /// Gives the key and value formats that a statement declares or writes the rules of its dialect
-    /// and feature level.
+    /// and edition.
     pub(in crate::compile) fn apply_conventions(&self, formats: &mut [Format; 2], dialect: Dialect) {
         for (part, format) in Part::ALL.into_iter().zip(formats) {
             let Format::Schema(format) = format else { continue };

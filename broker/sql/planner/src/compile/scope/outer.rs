@@ -45,7 +45,7 @@ impl Scope {
         self.grouped_rows = Some(Rc::new(rows));
     }
 
-    /// The names that a subquery can use. Below feature level 5 there are no grouped rows.
+    /// The names that a subquery can use. Without decorrelation, there are no grouped rows.
     pub(in crate::compile) fn for_subquery(&self) -> Scope {
         let mut scope = self.clone();
         match scope.grouped_rows.take() {

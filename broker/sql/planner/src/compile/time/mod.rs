@@ -1,4 +1,4 @@
-//! Expressions over dates, times and intervals, from feature level 5.
+//! Expressions over dates, times and intervals, in the editions with `has_time_expressions`.
 //!
 //! Each entry point returns `None` for what it leaves to the general compiler: other types, and the
 //! forms that earlier releases had, whose results stay.

@@ -49,7 +49,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Returns `None` if a shortcut does not apply. Below feature level 5 there is no other plan.
+    /// Returns `None` if a shortcut does not apply. Without decorrelation, there is no other plan.
     pub(super) fn attempt<T>(
         &mut self,
         query: &Arc<Query>,

@@ -1,7 +1,7 @@
 //! Joins a subquery whose only outer references are in conjuncts of its `WHERE`, which become the
 //! condition of the join. That needs no domain, and can be a lookup, an interval or a window join.
 //!
-//! From feature level 5, an error here only means that the subquery is decorrelated instead.
+//! With `decorrelates_subqueries`, an error here only means that the subquery is decorrelated instead.
 
 use super::syntax::{SubqueryExpr, is_subquery};
 use crate::compile::aggregate::is_set_list;

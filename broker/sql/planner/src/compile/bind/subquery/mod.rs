@@ -182,7 +182,7 @@ impl Binder<'_> {
         Ok(input)
     }
 
-    /// Like [`Binder::compute_subqueries`], for the places that have none below feature level 5.
+    /// Like [`Binder::compute_subqueries`], for the places that have none without decorrelation.
     pub(super) fn compute_operand_subqueries(
         &mut self,
         query: &Query,
