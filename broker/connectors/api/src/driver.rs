@@ -10,7 +10,7 @@ use bytes::Bytes;
 use leat_values::logical::LogicalType;
 use uuid::Uuid;
 
-use crate::{Dialer, Options, Result, SinkInput, SourceOutput};
+use crate::{Descriptor, Dialer, Options, Result, SinkInput, SourceOutput};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
@@ -77,13 +77,35 @@ pub enum Direction<'a> {
 
 #[async_trait(?Send)]
 pub trait Driver: Debug + Send + Sync {
-    /// The value of `'connector'`.
-    fn name(&self) -> &'static str;
+    fn descriptor(&self) -> &'static Descriptor;
 
     /// The keys that it accepts. One that ends with `*` is a prefix.
     fn option_keys(&self) -> &'static [&'static str];
 
+    /// The keys that cannot change, because a stored position refers to what they name.
+    fn position_keys(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// The schemes of the option `url`, in lower case.
+    fn url_schemes(&self) -> &'static [&'static str];
+
     fn direction(&self) -> Direction<'_>;
+
+    /// What a task keeps in the other system until it is cleaned up, as a clause.
+    fn remains(&self, _task_id: Uuid) -> Option<String> {
+        None
+    }
+
+    /// The consequence of pausing a table, as a sentence. With `continues`, its task runs for others.
+    fn pause_notice(&self, _task_id: Uuid, _table: &str, _continues: bool) -> Option<String> {
+        None
+    }
+
+    /// The consequence of resuming a table in a restored cluster, as a clause.
+    fn restore_warning(&self) -> Option<&'static str> {
+        None
+    }
 
     /// The hosts and ports in the options of a connection. Fails if they are not for this driver.
     fn addresses(&self, options: &Options) -> Result<Vec<(String, u16)>>;

@@ -13,6 +13,7 @@ mod stream;
 pub use dialer::Dialer;
 pub use driver::{Column, Context, Direction, Driver, Reporter, Sink, Source, Table};
 pub use error::{Error, Result};
+pub use leat_connector_descriptors::{self as descriptors, Descriptor, Role};
 pub use options::Options;
 pub use sink::{Change, Position, SinkInput};
 pub use source::{Record, SourceOutput};

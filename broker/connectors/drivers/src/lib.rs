@@ -19,3 +19,18 @@ pub fn drivers() -> Vec<Arc<dyn Driver>> {
         Arc::new(rabbitmq::RabbitMqSource),
     ]
 }
+
+#[cfg(test)]
+mod tests {
+    use leat_connector_api::{Direction, descriptors};
+
+    #[test]
+    fn every_descriptor_has_a_driver_of_its_direction() {
+        let drivers = super::drivers();
+        assert_eq!(drivers.len(), descriptors::ALL.len());
+        for &descriptor in descriptors::ALL {
+            let driver = drivers.iter().find(|it| it.descriptor() == descriptor).expect(descriptor.name);
+            assert_eq!(matches!(driver.direction(), Direction::Source(_)), descriptor.is_source());
+        }
+    }
+}

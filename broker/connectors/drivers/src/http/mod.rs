@@ -13,7 +13,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
 use leat_connector_api::{
-    Change, Context, Direction, Driver, Error, Options, Result, Sink, SinkInput, Table, Verification,
+    Change, Context, Descriptor, Direction, Driver, Error, Options, Result, Sink, SinkInput, Table, Verification,
+    descriptors,
 };
 use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, sleep_until};
@@ -32,8 +33,18 @@ pub(crate) struct HttpSink;
 
 #[async_trait(?Send)]
 impl Driver for HttpSink {
-    fn name(&self) -> &'static str {
-        "http"
+    fn descriptor(&self) -> &'static Descriptor {
+        &descriptors::HTTP
+    }
+
+    fn url_schemes(&self) -> &'static [&'static str] {
+        &["http", "https"]
+    }
+
+    fn restore_warning(&self) -> Option<&'static str> {
+        Some(
+            "it repeats the rows that the original cluster delivered after the backup, possibly with another webhook-id",
+        )
     }
 
     fn option_keys(&self) -> &'static [&'static str] {

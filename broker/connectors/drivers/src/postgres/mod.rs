@@ -7,3 +7,5 @@ mod types;
 
 pub(crate) use sink::PostgresSink;
 pub(crate) use source::PostgresSource;
+
+const URL_SCHEMES: &[&str] = &["postgresql", "postgres", "jdbc"];

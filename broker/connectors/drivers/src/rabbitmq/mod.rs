@@ -16,7 +16,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use leat_connector_api::{Context, Direction, Driver, Error, Options, Record, Result, Source, SourceOutput, Table};
+use leat_connector_api::{
+    Context, Descriptor, Direction, Driver, Error, Options, Record, Result, Source, SourceOutput, Table, descriptors,
+};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::connection::{Connection, QueueType, StreamStart};
@@ -40,8 +42,16 @@ pub(crate) struct RabbitMqSource;
 
 #[async_trait(?Send)]
 impl Driver for RabbitMqSource {
-    fn name(&self) -> &'static str {
-        "rabbitmq"
+    fn descriptor(&self) -> &'static Descriptor {
+        &descriptors::RABBITMQ
+    }
+
+    fn url_schemes(&self) -> &'static [&'static str] {
+        &["amqp", "amqps"]
+    }
+
+    fn position_keys(&self) -> &'static [&'static str] {
+        &["queue"]
     }
 
     fn option_keys(&self) -> &'static [&'static str] {

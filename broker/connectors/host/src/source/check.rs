@@ -1,8 +1,9 @@
 //! Rejects the JSON messages that would fail every query of their table.
 
+use leat_connector_api::Role;
 use leat_formats::{DecodeError, ObjectReader};
 use leat_plan::{ColumnOrigin, Format};
-use leat_planner::compile::{ConnectorKind, Definition, Dialect};
+use leat_planner::compile::{Definition, Dialect};
 use leat_values::value::Value;
 
 pub(super) struct MessageCheck {
@@ -15,7 +16,7 @@ impl MessageCheck {
     pub(super) fn new(table: &Definition) -> Option<MessageCheck> {
         let is_json_object =
             table.value_format == Format::Json && !table.unwrapped.value && table.schemas.envelope.is_none();
-        if table.connector_kind() != Some(ConnectorKind::RabbitMq) || !is_json_object {
+        if table.connector_role() != Some(Role::MessageSource) || !is_json_object {
             return None;
         }
         // The other dialects convert more values than this reader.

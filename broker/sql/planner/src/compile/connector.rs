@@ -1,6 +1,7 @@
 //! Tables with a connector. Each is an ordinary table over a topic of its own, so compiling it needs
 //! neither its connection nor a secret.
 
+use leat_connector_descriptors::{ALL, Descriptor, Role, choices};
 use leat_plan::ColumnOrigin;
 use leat_values::SqlState;
 use leat_values::logical::LogicalType;
@@ -14,18 +15,8 @@ use super::{Action, Catalog, Definition, Dialect, Session};
 use crate::notice::{Code, Notice};
 use crate::sql::{self, ConnectorStatement, Define, Error, Setting, StatementKind};
 
-/// A value of `'connector'` that has a driver.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ConnectorKind {
-    #[serde(rename = "postgres-cdc")]
-    PostgresCdc,
-    RabbitMq,
-    Jdbc,
-    Http,
-}
-
-const CONNECTORS: [&str; 6] = ["kafka", "upsert-kafka", "postgres-cdc", "rabbitmq", "jdbc", "http"];
+/// The connectors without a driver.
+const KAFKA_CONNECTORS: [&str; 2] = ["kafka", "upsert-kafka"];
 
 /// The options of all tables with a connector that are not for its driver.
 pub const TABLE_OPTIONS: [&str; 11] = [
@@ -42,52 +33,40 @@ pub const TABLE_OPTIONS: [&str; 11] = [
     "scan.watermark.idle-timeout",
 ];
 
-impl ConnectorKind {
-    /// The value of `'connector'`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::PostgresCdc => "postgres-cdc",
-            Self::RabbitMq => "rabbitmq",
-            Self::Jdbc => "jdbc",
-            Self::Http => "http",
-        }
+/// `None` for a table over a Kafka topic. Fails for an unknown connector.
+fn descriptor(settings: &[Setting]) -> Result<Option<&'static Descriptor>, Error> {
+    let Some(Setting { value, value_location, .. }) = Options(settings).find("connector") else { return Ok(None) };
+    let names = || KAFKA_CONNECTORS.into_iter().chain(ALL.iter().map(|it| it.name));
+    if names().any(|name| name == value) {
+        return Ok(Descriptor::find(value));
     }
+    let error = Error::unsupported(*value_location, format!("there is no connector '{value}'"));
+    Err(error.expected(alternative(&value.to_ascii_lowercase())).suggest(value, names()))
+}
 
-    /// Whether it writes the table's topic. A sink reads it.
-    pub fn is_source(self) -> bool {
-        matches!(self, Self::PostgresCdc | Self::RabbitMq)
-    }
-
-    /// `None` for a table over a Kafka topic. Fails for an unknown connector.
-    fn of(settings: &[Setting]) -> Result<Option<ConnectorKind>, Error> {
-        let Some(Setting { value, value_location, .. }) = Options(settings).find("connector") else { return Ok(None) };
-        if CONNECTORS.contains(&value.as_str()) {
-            return Ok([Self::PostgresCdc, Self::RabbitMq, Self::Jdbc, Self::Http]
-                .into_iter()
-                .find(|it| it.name() == value));
+/// What to use instead of an unknown connector.
+fn alternative(name: &str) -> String {
+    let similar = ALL.iter().filter(|it| it.keywords.iter().any(|keyword| name.starts_with(keyword)));
+    let usages = Vec::from_iter(similar.map(|it| it.usage()));
+    match name {
+        _ if !usages.is_empty() => usages.join(", or "),
+        _ if name.ends_with("-cdc") => {
+            "'kafka' with 'format' = 'debezium-json', and Debezium to write the topic".to_owned()
         }
-        let remedy = match value.to_ascii_lowercase().as_str() {
-            name if name.starts_with("postgres") => "'postgres-cdc' to read from PostgreSQL, or 'jdbc' to write to it",
-            name if name.ends_with("-cdc") => {
-                "'kafka' with 'format' = 'debezium-json', and Debezium to write the topic"
-            }
-            "webhook" | "http-sink" | "https" => "'http'",
-            "print" | "blackhole" => "a SELECT with EMIT CHANGES, which prints its rows",
-            "datagen" | "faker" => "'kafka', and INSERT INTO or a producer to write the rows",
-            _ => {
-                "'kafka', 'upsert-kafka', 'postgres-cdc', 'rabbitmq', 'jdbc' or 'http'. For another system, use a \
-                 'kafka' table and run that system's plugin in Kafka Connect"
-            }
-        };
-        let error = Error::unsupported(*value_location, format!("there is no connector '{value}'"));
-        Err(error.expected(remedy).suggest(value, CONNECTORS))
+        "print" | "blackhole" => "a SELECT with EMIT CHANGES, which prints its rows".to_owned(),
+        "datagen" | "faker" => "'kafka', and INSERT INTO or a producer to write the rows".to_owned(),
+        _ => format!(
+            "'kafka', 'upsert-kafka', {}. For another system, use a 'kafka' table and run that system's plugin in \
+             Kafka Connect",
+            choices()
+        ),
     }
 }
 
 /// What moves the records of a table's topic from or to another system.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectorDefinition {
-    pub kind: ConnectorKind,
+    pub kind: &'static Descriptor,
     /// The name after `USING CONNECTION`.
     pub connection: Option<String>,
 }
@@ -102,8 +81,8 @@ fn is_format_option(name: &str) -> bool {
 
 impl Define {
     /// Its connector, if that has a driver.
-    pub fn connector_kind(&self) -> Option<ConnectorKind> {
-        ConnectorKind::of(&self.settings).ok().flatten()
+    pub fn connector_kind(&self) -> Option<&'static Descriptor> {
+        descriptor(&self.settings).ok().flatten()
     }
 
     /// The options that the planner neither uses nor checks.
@@ -126,17 +105,22 @@ impl Definition {
     }
 
     /// Its connector, if it has one.
-    pub fn connector_kind(&self) -> Option<ConnectorKind> {
+    pub fn connector_kind(&self) -> Option<&'static Descriptor> {
         self.connector.as_ref().map(|connector| connector.kind)
+    }
+
+    /// What its connector moves, if it has one.
+    pub fn connector_role(&self) -> Option<Role> {
+        self.connector_kind().map(|kind| kind.role)
     }
 }
 
 impl ConnectorDefinition {
     pub(super) fn of(define: &Define, session: &Session) -> Result<Option<ConnectorDefinition>, Error> {
-        match (ConnectorKind::of(&define.settings)?, &define.connection) {
+        match (descriptor(&define.settings)?, &define.connection) {
             (None, None) => Ok(None),
             (None, Some(name)) => Err(Error::at(name.at, "a table over a Kafka topic uses no connection")
-                .expected("'connector' = 'postgres-cdc', 'rabbitmq', 'jdbc' or 'http' in WITH")),
+                .expected(format!("'connector' = {} in WITH", choices()))),
             (Some(kind), connection) => {
                 session.corrections().require_extended_syntax("a connector", define.name.at)?;
                 Ok(Some(ConnectorDefinition { kind, connection: connection.as_ref().map(|it| it.text.clone()) }))
@@ -147,8 +131,7 @@ impl ConnectorDefinition {
     /// The dialect of queries over the table.
     pub(super) fn dialect(&self, define: &Define) -> Result<Dialect, Error> {
         match Options(&define.settings).find("dialect") {
-            None if matches!(self.kind, ConnectorKind::PostgresCdc | ConnectorKind::Jdbc) => Ok(Dialect::Postgres),
-            None => Ok(Dialect::Standard),
+            None => Ok(Dialect::from_name(self.kind.dialect).unwrap_or(Dialect::Standard)),
             Some(setting) => Dialect::from_name(&setting.value).filter(|it| *it != Dialect::Ksql).ok_or_else(|| {
                 Error::at(setting.value_location, format!("a connector cannot have the dialect '{}'", setting.value))
                     .expected("'standard', 'postgresql' or 'flink'")
@@ -160,11 +143,11 @@ impl ConnectorDefinition {
     pub(super) fn topic_settings(&self, define: &Define, session: &Session) -> Result<Vec<Setting>, Error> {
         let inline_key = define.columns.iter().find(|it| it.origin == sql::ColumnOrigin::Key).map(|it| &it.name);
         let key = define.primary_key.first().or(inline_key);
-        if let Some(key) = key.filter(|_| self.kind == ConnectorKind::RabbitMq) {
+        if let Some(key) = key.filter(|_| self.kind.role == Role::MessageSource) {
             let error = Error::at(key.at, "the messages of a queue are a stream, which has no primary key");
             return Err(error.expected("columns without PRIMARY KEY"));
         }
-        let format = if self.kind == ConnectorKind::PostgresCdc { "debezium-json" } else { "json" };
+        let format = if self.kind.role == Role::TableSource { "debezium-json" } else { "json" };
         let mut settings = define.settings.clone();
         settings.retain(|it| !is_driver_option(&it.name) && it.name != "connector" && it.name != "dialect");
         settings.iter().try_for_each(|setting| self.check_option(setting, format))?;
@@ -176,7 +159,7 @@ impl ConnectorDefinition {
             ("format", Some(format)),
             ("key.format", key.map(|_| "json")),
             ("json.timestamp-format.standard", Some("ISO-8601")),
-            ("partitions", (self.kind != ConnectorKind::Jdbc).then_some("1")),
+            ("partitions", (self.kind.role != Role::TableSink).then_some("1")),
         ];
         for (name, value) in defaults {
             if let Some(value) = value.filter(|_| Options(&settings).find(name).is_none()) {
@@ -189,21 +172,21 @@ impl ConnectorDefinition {
 
     fn check_option(&self, Setting { name, value, at, .. }: &Setting, format: &str) -> Result<(), Error> {
         let is_format = name == "format" || name == "value.format";
-        let reason = match self.kind {
-            kind if kind.is_source() && name == "partitions" && value != "1" => {
+        let reason = match self.kind.role {
+            _ if self.kind.is_source() && name == "partitions" && value != "1" => {
                 "one partition keeps its order".to_owned()
             }
-            ConnectorKind::PostgresCdc if name == "retention_ms" => "its topic must keep all rows".to_owned(),
-            ConnectorKind::RabbitMq if is_format && value.to_ascii_lowercase().starts_with("debezium") => {
+            Role::TableSource if name == "retention_ms" => "its topic must keep all rows".to_owned(),
+            Role::MessageSource if is_format && value.to_ascii_lowercase().starts_with("debezium") => {
                 "the messages of a queue are a stream".to_owned()
             }
-            ConnectorKind::RabbitMq => return Ok(()),
+            Role::MessageSource => return Ok(()),
             _ if is_format_option(name) || (is_format && !value.eq_ignore_ascii_case(format)) => {
                 format!("its format is always {format}, with ISO 8601 timestamps")
             }
             _ => return Ok(()),
         };
-        let message = format!("the connector '{}' cannot have this '{name}': {reason}", self.kind.name());
+        let message = format!("the connector '{}' cannot have this '{name}': {reason}", self.kind.name);
         Err(Error::unsupported(*at, message).expected("the statement without the option"))
     }
 }
@@ -213,7 +196,7 @@ pub(super) fn check_query(kind: &StatementKind, catalog: &Catalog, session: &Ses
     let query = match kind {
         // Earlier releases ignored the option.
         StatementKind::CreateAs(create)
-            if session.corrections().refuses_connector_results && ConnectorKind::of(&create.settings)?.is_some() =>
+            if session.corrections().refuses_connector_results && descriptor(&create.settings)?.is_some() =>
         {
             return Err(sql::connector_with_query(&create.name));
         }
@@ -222,11 +205,9 @@ pub(super) fn check_query(kind: &StatementKind, catalog: &Catalog, session: &Ses
         _ => return Ok(()),
     };
     for table in query.source_names().into_iter().filter_map(|name| catalog.find(name)) {
-        let remedy = match table.connector_kind() {
-            Some(ConnectorKind::Jdbc) => " To read a table of PostgreSQL, use 'connector' = 'postgres-cdc'.",
-            Some(ConnectorKind::Http) => "",
-            _ => continue,
-        };
+        let Some(sink) = table.connector_kind().filter(|kind| !kind.is_source()) else { continue };
+        let source = ALL.iter().find(|it| it.is_source() && it.system == sink.system);
+        let remedy = source.map_or_else(String::new, |it| format!(" Use 'connector' = {}.", it.usage()));
         super::notices::add(Notice::warning(
             Code::Semantics,
             format!(

@@ -40,7 +40,7 @@ pub(super) fn resolve_target<'a>(name: &Identifier, catalog: &'a Catalog) -> Res
         return Err(error.expected("a stream or table"));
     }
     if let Some(kind) = target.connector_kind().filter(|kind| kind.is_source()) {
-        let message = format!("'{}' is a source, which only its connector '{}' writes", target.name, kind.name());
+        let message = format!("'{}' is a source, which only its connector '{}' writes", target.name, kind.name);
         return Err(
             Error::of(SqlState::WRONG_OBJECT_TYPE, name.at, message).expected("a sink, or a table over a topic")
         );

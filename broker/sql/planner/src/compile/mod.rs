@@ -69,7 +69,7 @@ pub(crate) use call::is_listed_function;
 pub use catalog::{
     Bound, COUNTS_COLUMNS, COUNTS_SUFFIX, Catalog, Definition, DefinitionColumn, Dialect, SourceKind, is_hidden_column,
 };
-pub use connector::{ConnectorDefinition, ConnectorKind, TABLE_OPTIONS};
+pub use connector::{ConnectorDefinition, TABLE_OPTIONS};
 pub use constraint::Constraint;
 pub use corrections::Corrections;
 pub use insert::{InsertError, NewRecords};

@@ -106,7 +106,9 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Option<ConnectorStatement
         );
     } else if ["SOURCE", "SINK"].into_iter().any(|kind| cursor.peek_keywords(&["CREATE", kind, "CONNECTOR"])) {
         let error = Error::unsupported(at, "a broker does not run the plugins of Kafka Connect");
-        return Err(error.expected("CREATE TABLE with 'connector' = 'postgres-cdc', 'rabbitmq', 'jdbc' or 'http'"));
+        return Err(
+            error.expected(format!("CREATE TABLE with 'connector' = {}", leat_connector_descriptors::choices()))
+        );
     } else {
         return Ok(None);
     }))

@@ -17,7 +17,7 @@ pub fn new_connector(server: &Server, driver: &dyn Driver, table: &str, connecti
     let new = Connector {
         id: Uuid::new_v4().as_bytes().to_vec(),
         name: table.to_owned(),
-        kind: driver.name().to_owned(),
+        kind: driver.descriptor().name.to_owned(),
         is_shared: matches!(driver.direction(), Direction::Source(source) if source.is_shared()),
         connection_id: connection.map(|it| it.id.clone()).unwrap_or_default(),
         term: metadata_term(server),

@@ -45,7 +45,7 @@ impl Connectors {
     }
 
     pub fn driver(&self, kind: &str) -> Option<Arc<dyn Driver>> {
-        self.drivers().iter().find(|driver| driver.name() == kind).cloned()
+        self.drivers().iter().find(|driver| driver.descriptor().name == kind).cloned()
     }
 }
 

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use leat_connector_api::{Dialer, Error, Options};
+use leat_connector_api::{Dialer, Driver, Error, Options};
 use leat_metadata::acl::Operation;
 use leat_metadata::record::ConnectionDropped;
 use leat_metadata::{Connection, Connector, ConnectorState, ErrorKind, Image, Kind, SealedOptions};
-use leat_planner::compile::ConnectorKind;
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Setting};
 use leat_protocol::Uuid;
@@ -25,8 +24,6 @@ pub(super) const LIST_COLUMNS: [&str; 3] = ["connection", "options", "tables"];
 pub(super) const DESCRIBE_COLUMNS: [&str; 2] = ["option", "value"];
 
 const NAME_BYTES_MAX: usize = 200;
-const UNKNOWN_SCHEME: &str =
-    "the option 'url' must start with postgresql://, amqp[s]:// or http[s]://; for other systems, use Kafka Connect";
 
 pub(super) async fn create(
     pipelines: &Pipelines,
@@ -67,8 +64,8 @@ pub(super) async fn alter(
     let image = pipelines.server.image();
     let old = require(&image, name)?;
     let change = OptionChange::new(old.options.clone(), set, reset, &option_keys(pipelines))?;
-    for Connector { name: table, options, .. } in users(&image, &old) {
-        change.check_keeps_position(table)?;
+    for user @ Connector { name: table, options, .. } in users(&image, &old) {
+        change.check_keeps_position(pipelines, user)?;
         if let Some((address, secret)) = change.address().zip(options.secrets.keys().next()) {
             let message = format!(
                 "changing '{address}' would send the '{secret}' of {table} elsewhere: PAUSE {table}, and remove that \
@@ -197,8 +194,7 @@ async fn check_address(pipelines: &Pipelines, connection: &Connection) -> Result
     let Ok(options) = connectors::unseal(pipelines, &connection.options).await else { return Ok(None) };
     let scrub = |error: Error| connectors::scrub(&options, &error.to_string());
     let invalid = |message: String| Failure::new(ErrorKind::Invalid, message);
-    let driver = kind_of(&options).and_then(|kind| pipelines.connectors.driver(kind.name()));
-    let driver = driver.ok_or_else(|| invalid(UNKNOWN_SCHEME.to_owned()))?;
+    let driver = driver_for(pipelines.connectors.drivers(), &options).map_err(invalid)?;
     let dialer = Dialer::new(&pipelines.server.config());
     for (host, port) in driver.addresses(&options).map_err(|error| invalid(scrub(error)))? {
         if let Err(error) = dialer.check(&host, port).await {
@@ -211,13 +207,18 @@ async fn check_address(pipelines: &Pipelines, connection: &Connection) -> Result
     Ok(None)
 }
 
-/// A connector that can use the address. Only PostgreSQL's can be given without a URL.
-fn kind_of(options: &Options) -> Option<ConnectorKind> {
-    let Some(url) = options.get("url") else { return Some(ConnectorKind::Jdbc) };
-    match url.trim().split_once(':')?.0.to_ascii_lowercase().as_str() {
-        "postgresql" | "postgres" | "jdbc" => Some(ConnectorKind::Jdbc),
-        "amqp" | "amqps" => Some(ConnectorKind::RabbitMq),
-        "http" | "https" => Some(ConnectorKind::Http),
-        _ => None,
-    }
+/// A driver that can use the address: by the scheme of its URL, or else one that takes a host name.
+fn driver_for<'a>(drivers: &'a [Arc<dyn Driver>], options: &Options) -> Result<&'a Arc<dyn Driver>, String> {
+    let scheme = options.get("url").map(|url| url.trim().split_once(':').unwrap_or_default().0.to_ascii_lowercase());
+    let found = drivers.iter().find(|driver| match &scheme {
+        Some(scheme) => driver.url_schemes().contains(&scheme.as_str()),
+        None => driver.option_keys().contains(&"hostname"),
+    });
+    found.ok_or_else(|| {
+        let schemes = BTreeSet::from_iter(drivers.iter().flat_map(|driver| driver.url_schemes()).copied());
+        format!(
+            "the option 'url' must start with one of the schemes {}; for other systems, use Kafka Connect",
+            Vec::from_iter(schemes).join(", ")
+        )
+    })
 }

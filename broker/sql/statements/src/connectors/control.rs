@@ -4,7 +4,6 @@
 use std::time::{Duration, Instant};
 
 use leat_metadata::{Connector, ConnectorChange, ConnectorState, ErrorKind};
-use leat_planner::compile::ConnectorKind;
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::Identifier;
 use leat_sql_runtime::connectors::status::{self, Description, State};
@@ -27,24 +26,9 @@ pub(crate) async fn pause(pipelines: &Pipelines, name: &str, out: &EventSender) 
     let mut task = image.connectors().filter(|it| it.task_id == connector.task_id);
     let continues = task.any(|it| it.state() == ConnectorState::Running);
     wait_until(pipelines, &connector, EFFECT_TIMEOUT, |it| it.report.is_paused || it.broker.is_none()).await;
-    if has_slot(&connector) {
-        out.send(Event::Notice(match continues {
-            true => Notice::new(
-                Code::ConnectorState,
-                format!(
-                    "The other tables of its connection continue, so {name} takes a new snapshot when it is resumed."
-                ),
-            ),
-            false => Notice::new(
-                Code::ConnectorState,
-                format!(
-                    "The replication slot leat_{} retains WAL until {name} is resumed or dropped. That can \
-                 fill PostgreSQL's disk: limit it with max_slot_wal_keep_size.",
-                    connector.task_id().simple()
-                ),
-            ),
-        }))
-        .await?;
+    let driver = pipelines.connectors.driver(&connector.kind);
+    if let Some(text) = driver.and_then(|it| it.pause_notice(connector.task_id(), name, continues)) {
+        out.send(Event::Notice(Notice::new(Code::ConnectorState, text))).await?;
     }
     out.send(Event::Done(format!("Connector {name} is paused."))).await
 }
@@ -56,11 +40,10 @@ pub(crate) async fn resume(
     out: &EventSender,
 ) -> Result<(), ScriptError> {
     let (server, connector) = (&pipelines.server, require(&pipelines.server.image(), name)?);
-    let has_new_ids = connector.kind == ConnectorKind::Http.name() && connectors::is_inherited(server, &connector);
-    let warning = "it repeats the rows that the original cluster delivered after the backup, possibly with another \
-                   webhook-id";
+    let warning = pipelines.connectors.driver(&connector.kind).and_then(|it| it.restore_warning());
+    let warning = warning.filter(|_| connectors::is_inherited(server, &connector));
     commit_all(server, connectors::resume_records(server, &connector, resync)).await?;
-    let state = report_start(pipelines, name, Vec::from_iter(has_new_ids.then(|| warning.to_owned())), out).await?;
+    let state = report_start(pipelines, name, Vec::from_iter(warning.map(str::to_owned)), out).await?;
     let outcome = match state {
         Some(State::Starting | State::Snapshotting | State::Running) => "is resumed",
         Some(State::Retrying) => "does not run yet, and keeps retrying",
@@ -102,7 +85,7 @@ pub(crate) async fn drop_table(
     let is_inherited = connectors::is_inherited(&pipelines.server, &connector);
     let undelivered = undelivered_rows(pipelines, &connector).await;
     removal.await?;
-    let (mut warnings, remains) = (Vec::from_iter(undelivered), remains_of(&connector));
+    let (mut warnings, remains) = (Vec::from_iter(undelivered), remains_of(pipelines, &connector));
     if is_inherited {
         warnings
             .push(format!("it was not resumed since the restore, so {remains}: the original cluster may need that"));
@@ -151,25 +134,16 @@ pub(super) async fn give_up_cleanup(
         return Err(Failure::new(ErrorKind::NotFound, message).into());
     }
     commit_all(&pipelines.server, pending.iter().map(|it| it.change(ConnectorChange::Remove(false))).collect()).await?;
-    let warnings = pending
-        .iter()
-        .map(|it| notices::warning(&it.name, &format!("{}. Remove that unless other tables use it", remains_of(it))));
+    let warnings = pending.iter().map(|it| {
+        notices::warning(&it.name, &format!("{}. Remove that unless other tables use it", remains_of(pipelines, it)))
+    });
     out.send_notices(warnings.collect()).await?;
     out.send(Event::Done(format!("Connector {} is dropped.", name.text))).await
 }
 
-fn has_slot(connector: &Connector) -> bool {
-    connector.kind == ConnectorKind::PostgresCdc.name()
-}
-
-fn remains_of(connector: &Connector) -> String {
-    match has_slot(connector) {
-        true => format!(
-            "PostgreSQL may still have the publication and the replication slot leat_{}, which retains WAL",
-            connector.task_id().simple()
-        ),
-        false => "the other system may still have its position".to_owned(),
-    }
+fn remains_of(pipelines: &Pipelines, connector: &Connector) -> String {
+    let remains = pipelines.connectors.driver(&connector.kind).and_then(|it| it.remains(connector.task_id()));
+    remains.unwrap_or_else(|| "the other system may still have its position".to_owned())
 }
 
 /// The connector once it meets a condition, or at the timeout; `None` as soon as it is removed.

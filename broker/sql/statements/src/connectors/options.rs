@@ -2,7 +2,7 @@
 //! the one that it was given for, and no error quotes a value.
 
 use leat_connector_api::Options;
-use leat_metadata::{Connection, ErrorKind, SealedOptions};
+use leat_metadata::{Connection, Connector, ErrorKind, SealedOptions};
 use leat_planner::sql::{self, REDACTED, Setting};
 use leat_sql_runtime::{Pipelines, connectors};
 
@@ -10,9 +10,6 @@ use crate::Failure;
 
 /// The options that choose the user and what it can access.
 const ACCOUNT_KEYS: [&str; 3] = ["username", "password", "database-name"];
-
-/// The options that name what a stored position refers to.
-const FIXED_KEYS: [&str; 4] = ["table-name", "schema-name", "queue", "publication.name"];
 
 /// Whether an option decides who receives the secrets.
 fn is_address(key: &str) -> bool {
@@ -74,8 +71,10 @@ impl OptionChange {
     }
 
     /// For the options of an existing table, or of its connection.
-    pub(super) fn check_keeps_position(&self, table: &str) -> Result<(), Failure> {
-        let Some(key) = self.keys().find(|key| FIXED_KEYS.contains(&key.as_str())) else { return Ok(()) };
+    pub(super) fn check_keeps_position(&self, pipelines: &Pipelines, connector: &Connector) -> Result<(), Failure> {
+        let (table, driver) = (&connector.name, pipelines.connectors.driver(&connector.kind));
+        let fixed = driver.map(|it| it.position_keys()).unwrap_or_default();
+        let Some(key) = self.keys().find(|key| fixed.contains(&key.as_str())) else { return Ok(()) };
         Err(invalid(format!(
             "'{key}' cannot be changed, because the position of {table} refers to it: drop {table} first"
         )))

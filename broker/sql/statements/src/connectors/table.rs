@@ -5,10 +5,10 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leat_connector_api::{Column, Context, Dialer, Driver, Error, Reporter, Table};
+use leat_connector_api::{Column, Context, Dialer, Driver, Error, Reporter, Role, Table};
 use leat_metadata::record::StatementStored;
 use leat_metadata::{Connector, ConnectorState, ErrorKind, SealedOptions};
-use leat_planner::compile::{self, Action, ConnectorKind, Definition, TABLE_OPTIONS};
+use leat_planner::compile::{self, Action, Definition, TABLE_OPTIONS};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Define, Setting, Statement, StatementKind};
 use leat_protocol::Uuid;
@@ -56,7 +56,7 @@ pub(crate) async fn create(
         boxed(topics::create_and_store(pipelines, out.caller(), &definition, stored.record(name), connector)).await?;
     }
     control::report_start(pipelines, name, warnings, out).await?;
-    let verb = if declared.connector_kind().is_some_and(ConnectorKind::is_source) { "writes" } else { "reads" };
+    let verb = if driver.descriptor().is_source() { "writes" } else { "reads" };
     let outcome = if replaces { "replaced" } else { "created" };
     out.send_created(format!("Table {name} is {outcome}. Its connector {verb} topic {name}."), definition.dialect).await
 }
@@ -80,7 +80,7 @@ async fn replace(
     // Otherwise the old details stay, by which the driver detects changes of the other system.
     if old.physical_columns() != new.physical_columns() {
         connector.details = table.details.to_vec();
-        if new.connector_kind() == Some(ConnectorKind::PostgresCdc) {
+        if new.connector_role() == Some(Role::TableSource) {
             if connector.state() == ConnectorState::Paused || connectors::is_inherited(server, &connector) {
                 return Err(conflict(format!("other columns need a new snapshot: RESUME {name} first")).into());
             }
@@ -107,7 +107,7 @@ fn incompatible_part(old: &Definition, new: &Definition) -> Option<String> {
     }
     // A queue's messages are stored as they arrive, whatever the columns are.
     let retyped = columns.iter().find(|new| old_columns.iter().any(|old| old.0 == new.0 && old.1 != new.1));
-    retyped.filter(|_| new.connector_kind() != Some(ConnectorKind::RabbitMq)).map(|it| format!("type of '{}'", it.0))
+    retyped.filter(|_| new.connector_role() != Some(Role::MessageSource)).map(|it| format!("type of '{}'", it.0))
 }
 
 /// `ALTER TABLE ... SET`.
@@ -154,7 +154,7 @@ pub(super) async fn check(pipelines: &Pipelines, connector: &Connector) -> Optio
 }
 
 fn driver_of(pipelines: &Pipelines, table: &Definition) -> Result<Arc<dyn Driver>, Failure> {
-    let driver = table.connector_kind().and_then(|kind| pipelines.connectors.driver(kind.name()));
+    let driver = table.connector_kind().and_then(|kind| pipelines.connectors.driver(kind.name));
     driver.ok_or_else(|| Failure::new(ErrorKind::Internal, format!("this broker has no driver for {}", table.name)))
 }
 
@@ -164,7 +164,7 @@ async fn apply(pipelines: &Pipelines, connector: &Connector, change: OptionChang
         change.check_no_override(connection)?;
     }
     if image.connector_by_id(connector.id()).is_some() {
-        change.check_keeps_position(&connector.name)?;
+        change.check_keeps_position(pipelines, connector)?;
     }
     change.apply(pipelines).await
 }

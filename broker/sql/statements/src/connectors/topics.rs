@@ -3,9 +3,10 @@
 
 use leat_admin::Caller;
 use leat_admin::topics::NewTopic;
+use leat_connector_api::Role;
 use leat_metadata::record::{StatementStored, TopicRole};
 use leat_metadata::{Connector, ErrorKind, Image};
-use leat_planner::compile::{ConnectorKind, Definition};
+use leat_planner::compile::Definition;
 use leat_sql_runtime::Pipelines;
 use leat_values::SqlState;
 
@@ -40,7 +41,7 @@ pub(super) async fn create_and_store(
 ) -> Result<(), Failure> {
     let server = &pipelines.server;
     let ([name, rejected], record_bytes) = (names(table), RECORD_BYTES_MAX.to_string());
-    let is_complete_copy = table.connector_kind() == Some(ConnectorKind::PostgresCdc);
+    let is_complete_copy = table.connector_role() == Some(Role::TableSource);
     let retention_ms = table.retention_ms.or(is_complete_copy.then_some(-1)).map(|ms| ms.to_string());
     let policy = match (table.physical_columns().1.is_empty(), table.retention_ms) {
         (true, _) => "delete",

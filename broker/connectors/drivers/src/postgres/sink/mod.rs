@@ -11,7 +11,9 @@ mod writer;
 use std::num::NonZeroUsize;
 
 use async_trait::async_trait;
-use leat_connector_api::{Context, Direction, Driver, Options, Result, Sink, SinkInput, Table};
+use leat_connector_api::{
+    Context, Descriptor, Direction, Driver, Options, Result, Sink, SinkInput, Table, descriptors,
+};
 
 use super::client::{Client, Config, Mode, option_keys};
 use super::types::{Relation, TableName};
@@ -26,8 +28,16 @@ pub(crate) struct PostgresSink;
 
 #[async_trait(?Send)]
 impl Driver for PostgresSink {
-    fn name(&self) -> &'static str {
-        "jdbc"
+    fn descriptor(&self) -> &'static Descriptor {
+        &descriptors::JDBC
+    }
+
+    fn url_schemes(&self) -> &'static [&'static str] {
+        super::URL_SCHEMES
+    }
+
+    fn position_keys(&self) -> &'static [&'static str] {
+        &["table-name", "schema-name"]
     }
 
     fn option_keys(&self) -> &'static [&'static str] {

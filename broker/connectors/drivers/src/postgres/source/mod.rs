@@ -19,7 +19,10 @@ mod task;
 mod wait;
 
 use async_trait::async_trait;
-use leat_connector_api::{Context, Direction, Driver, Options, Result, Source, SourceOutput, Table};
+use leat_connector_api::{
+    Context, Descriptor, Direction, Driver, Options, Result, Source, SourceOutput, Table, descriptors,
+};
+use uuid::Uuid;
 
 use super::client::{Client, Config, Mode, option_keys};
 use position::Position;
@@ -31,8 +34,36 @@ pub(crate) struct PostgresSource;
 
 #[async_trait(?Send)]
 impl Driver for PostgresSource {
-    fn name(&self) -> &'static str {
-        "postgres-cdc"
+    fn descriptor(&self) -> &'static Descriptor {
+        &descriptors::POSTGRES_CDC
+    }
+
+    fn url_schemes(&self) -> &'static [&'static str] {
+        super::URL_SCHEMES
+    }
+
+    fn position_keys(&self) -> &'static [&'static str] {
+        &["table-name", "schema-name", "publication.name"]
+    }
+
+    fn remains(&self, task_id: Uuid) -> Option<String> {
+        Some(format!(
+            "PostgreSQL may still have the publication and the replication slot leat_{}, which retains WAL",
+            task_id.simple()
+        ))
+    }
+
+    fn pause_notice(&self, task_id: Uuid, table: &str, continues: bool) -> Option<String> {
+        Some(match continues {
+            true => format!(
+                "The other tables of its connection continue, so {table} takes a new snapshot when it is resumed."
+            ),
+            false => format!(
+                "The replication slot leat_{} retains WAL until {table} is resumed or dropped. That can \
+                 fill PostgreSQL's disk: limit it with max_slot_wal_keep_size.",
+                task_id.simple()
+            ),
+        })
     }
 
     fn option_keys(&self) -> &'static [&'static str] {

@@ -10,8 +10,9 @@ use crate::compile::insert::resolve_target;
 use crate::compile::insert_select::{match_by_name, match_by_position, set_target};
 use crate::compile::session::Session;
 use crate::compile::typer::RowResolver;
-use crate::compile::{Action, Compiled, ConnectorKind, legacy};
+use crate::compile::{Action, Compiled, legacy};
 use crate::sql::{Error, Identifier, Query};
+use leat_connector_descriptors::Role;
 use leat_values::expr::Expr;
 use leat_values::postgres::PgType;
 use leat_values::value::Type;
@@ -38,7 +39,7 @@ pub(in crate::compile) fn insert(
     let is_stream = target.kind == SourceKind::Stream;
     let source = projected_source(query, catalog).filter(|_| !target.is_changelog());
     // A database would get a further row for each update of a table.
-    let takes_versions = is_stream && target.connector_kind() != Some(ConnectorKind::Jdbc);
+    let takes_versions = is_stream && target.connector_role() != Some(Role::TableSink);
     let copies = source.is_some_and(|source| copies_records(query, source, takes_versions));
     let changes = if is_stream { Changes::Refused } else { Changes::Expected };
     let (mut binder, selection) = with_lookup_fallback(query, changes, |changes| {
