@@ -8,7 +8,9 @@ use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
 use super::tests::{field, plan_with};
-use super::{Emission, MergeCounts, MergeStage, SourceStage, Target};
+use leat_operators::stage::MergeCounts;
+
+use super::{Emission, MergeStage, SourceStage, Target};
 use leat_plan::{Body, Column, ColumnOrigin, Emit, Format, Join, Plan, Window};
 use leat_values::expr::{Comparison, Expr};
 use leat_values::value::{Type, Value};

@@ -44,10 +44,9 @@ mod time_tests;
 
 use leat_formats::utf8_headers;
 use leat_operators::stage::{
-    Barrier, Emission, FINAL_HEADER, MergeCounts, SourceCounts, StageError, Target, TickDemand, header, is_final,
-    side_output,
+    Barrier, Emission, FINAL_HEADER, StageError, Target, TickDemand, header, is_final, side_output,
 };
-use leat_pipeline::linear::SpillStore;
+use leat_pipeline::operator::SpillStore;
 
 pub use self::engine::Engine;
 pub use self::merge::MergeStage;

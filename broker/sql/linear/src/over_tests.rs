@@ -8,7 +8,9 @@ use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
 use super::tests::{OUT_OF_ORDERNESS_MS, Pipeline, Row, field, plan_with, rows, run_with_restarts};
-use super::{Emission, MergeCounts, Target, TickDemand};
+use leat_operators::stage::MergeCounts;
+
+use super::{Emission, Target, TickDemand};
 use leat_operators::partition;
 use leat_plan::{AggregateCall, Body, Emit, Field, Frame, FrameBound, Function, Lag, Over, Plan, Window};
 use leat_rows::codec::put_value;

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use leat_operators::stage::{MergeCounts, SourceCounts};
 use leat_protocol::records::{self, Builder, Compression};
 use proptest::prelude::*;
 use serde_json::Value as Json;

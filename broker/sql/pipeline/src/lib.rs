@@ -11,7 +11,6 @@
 #![forbid(unsafe_code)]
 
 mod error;
-pub mod linear;
 pub mod operator;
 
 pub use error::EntryError;

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use leat_pipeline::linear::SpillStore;
+use leat_pipeline::operator::SpillStore;
 use leat_storage::fs::io_proxy;
 use rustix::fs::{FallocateFlags, fallocate};
 

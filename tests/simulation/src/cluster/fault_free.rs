@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use leat_operators::stage::{Emission, FINAL_HEADER, Target};
-use leat_pipeline::operator::{
-    Control, DeliveryOutcome, Entry, Operator, Outbox, Role, SnapshotPart, StageState, parse,
-};
+use leat_pipeline::operator::{Control, DeliveryOutcome, Entry, Operator, Outbox, Role, SnapshotPart, parse};
 use leat_protocol::records::{BatchHeader, Record, records};
 use leat_storage::GroupId;
 
@@ -34,8 +32,7 @@ impl World {
         let (mut unmerged_rows, mut unmerged_assignments) = (0, 0);
         for group in pipeline.sources() {
             let (operator, emissions) = self.replay_stage(pipeline, group)?;
-            let StageState::Source(stage) = operator.stage() else { return Err("expected a source stage".to_owned()) };
-            let counts = stage.counts();
+            let counts = operator.source_counts();
             let written_rows: u64 =
                 self.committed_batches(group).map(|(header, _)| u64::from(header.records_count.unsigned_abs())).sum();
             let accounted_rows = counts.applied + counts.late + counts.filtered + counts.rejected;
@@ -49,11 +46,10 @@ impl World {
         }
         for group in pipeline.merges() {
             let (operator, mut emissions) = self.replay_stage(pipeline, group)?;
-            let StageState::Merge(stage) = operator.stage() else { return Err("expected a merge stage".to_owned()) };
-            let counts = stage.counts();
+            let counts = operator.merge_counts();
             (unmerged_rows, unmerged_assignments) =
                 (unmerged_rows - counts.rows, unmerged_assignments - counts.aggregated);
-            if counts.aggregated != counts.closed || stage.open_windows() > 0 {
+            if counts.aggregated != counts.closed || operator.open_windows() > 0 {
                 return Err(format!("{group:?}: all windows should be closed, but the counts are {counts:?}"));
             }
             let role = pipeline.role(group).ok_or("no stage")?;

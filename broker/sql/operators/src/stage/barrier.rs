@@ -3,8 +3,7 @@
 use leat_rows::codec::{Reader, put_int};
 
 /// A savepoint barrier. Each input partition sends it after all of its records that belong to the
-/// savepoint. The operator handles barriers, and does not pass them to a
-/// `leat_pipeline::linear::LinearMerge`.
+/// savepoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Barrier {
     /// The savepoint's number.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use leat_operators::stage::{Emission, emission_bytes};
 use leat_values::guard::SizeCounter;
 
-use super::{Operator, OperatorError, StageState};
+use super::{Operator, OperatorError};
 
 /// Compacted batches that are being applied.
 #[derive(Debug)]
@@ -37,23 +37,14 @@ impl Operator {
     /// Does a bounded amount of work on `input`. Returns true once it is applied.
     pub fn apply_compacted(&mut self, input: &mut CompactedInput) -> Result<bool, OperatorError> {
         let (first_new, deferred) = (input.deferred.len(), &mut input.deferred);
-        if let StageState::Graph(stage) = &mut self.stage
-            && !stage.is_idle()
-        {
-            stage.run(deferred)?;
+        if !self.stage.is_idle() {
+            self.stage.run(&mut self.last_savepoint, deferred)?;
         } else if let Some(batch) = input.batches.next() {
-            if matches!(self.stage, StageState::Graph(_)) {
-                self.push_batch(&batch)?;
-            } else {
-                self.apply_batch(&batch, self.restart_offset, deferred)?;
-            }
+            self.push_batch(&batch)?;
         } else {
             self.next_offset = input.end_offset;
-            match (&mut self.stage, input.watermark.take()) {
-                (StageState::Source(stage), Some(watermark)) => stage.advance_watermark(watermark, deferred)?,
-                (StageState::Graph(stage), Some(watermark)) => stage.push_advance(watermark),
-                (StageState::Merge(_), _) | (_, None) => return Ok(true),
-            }
+            let Some(watermark) = input.watermark.take() else { return Ok(true) };
+            self.stage.push_advance(watermark);
         }
         assert!(self.awaiting_offset().is_none(), "the schemas of compacted records are not decided");
         // The snapshot copies them.

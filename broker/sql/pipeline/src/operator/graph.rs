@@ -1,119 +1,43 @@
-//! Applies log entries to the stage of a graph. An entry can emit without bound, so the stage pauses
-//! in between, and the operator's position moves only once the entry is applied.
+//! Runs the stage of a graph for an operator.
 
 use bytes::Bytes;
-use leat_operators::RunOutcome;
-use leat_operators::stage::Emission;
+use leat_formats::Warning;
+use leat_formats::schema::VisibleSchemas;
+use leat_operators::stage::{Emission, MergeCounts, SourceCounts, StageError, TickDemand};
+use leat_operators::{GraphStage, RestoreError, RunOutcome};
 use leat_plan::Stage;
+use leat_plan::graph::{NodeCounts, NodeId};
 use leat_protocol::records::BatchHeader;
+use leat_state::Store;
 
 use super::log::is_padding;
-use super::{Control, Entry, NextAction, Operator, OperatorError, StageState};
+use super::{Control, OperatorError, Role, StageRunner, StateWriter, Step, state};
 
-/// The work that a graph has left.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Paused {
-    InEntry {
-        end_offset: i64,
-    },
-    /// See [`Operator::start_flush_before`].
-    BeforeEntry,
+#[derive(Debug)]
+pub(super) struct GraphRunner {
+    pub(super) role: Role,
+    pub(super) stage: GraphStage,
 }
 
-impl Operator {
-    /// Whether an entry is partly applied. Until it is applied, call only [`Operator::resume`].
-    pub fn is_paused(&self) -> bool {
-        self.paused.is_some() || self.paused_batch.is_some()
-    }
-
-    /// Makes a graph pause as often as it can. Its emissions stay the same.
-    pub fn use_short_runs(&mut self) {
-        if let StageState::Graph(stage) = &mut self.stage {
-            stage.use_short_runs();
-        }
-    }
-
-    /// Continues with the entry that is partly applied, until the next pause.
-    pub fn resume(&mut self, out: &mut Vec<Emission>) -> Result<NextAction, OperatorError> {
-        let (StageState::Graph(stage), Some(paused)) = (&mut self.stage, self.paused) else {
-            return self.resume_batch(out);
-        };
-        let first_new_emission = out.len();
-        let outcome = stage.run(out)?;
-        self.advance_sequences(&out[first_new_emission..]);
-        match outcome {
-            RunOutcome::Idle => {
-                self.paused = None;
-                if let Paused::InEntry { end_offset } = paused {
-                    self.next_offset = end_offset;
-                    self.finish_entry();
-                }
-            }
-            RunOutcome::Paused | RunOutcome::AwaitsSchemas => {}
-            RunOutcome::Savepoint(savepoint) => {
-                self.last_savepoint = savepoint;
-                return Ok(NextAction::Savepoint(savepoint));
-            }
-        }
-        Ok(NextAction::Continue)
-    }
-
-    /// Applies an entry to its end, or until it awaits schemas, and passes over savepoints. For small
-    /// inputs only.
-    pub fn apply_to_end(&mut self, entry: &Entry, out: &mut Vec<Emission>) -> Result<(), OperatorError> {
-        self.apply(entry, out)?;
-        while self.is_paused() && self.awaiting_offset().is_none() {
-            self.resume(out)?;
+impl StageRunner for GraphRunner {
+    fn push_batch(&mut self, batch: &Bytes, first_offset: i64) -> Result<(), OperatorError> {
+        let header = BatchHeader::parse(batch)?;
+        if header.next_offset() > first_offset && !(self.role.stage == Stage::Merge && is_padding(batch, &header)) {
+            self.stage.push_batch(batch, first_offset)?;
         }
         Ok(())
     }
 
-    /// Whether this is an exchange stage of a graph. Only these have a state beyond memory.
-    pub fn is_exchange(&self) -> bool {
-        matches!(self.stage, StageState::Graph(_)) && self.role.stage == Stage::Merge
+    fn push_header(&mut self, header: &BatchHeader) -> bool {
+        self.stage.push_header(header)
     }
 
-    /// The savepoint whose remaining barriers an exchange stage is waiting for.
-    pub fn aligning_savepoint(&self) -> Option<u64> {
-        if let StageState::Graph(stage) = &self.stage { stage.aligning_savepoint() } else { None }
-    }
-
-    /// Queues the flush with which the next entry begins, while its transaction is still open. The
-    /// emissions are those of an operator that waits for the outcome, whichever that is.
-    pub fn start_flush_before(&mut self, next: &BatchHeader) {
-        assert!(!self.is_paused(), "the previous entry is partly applied");
-        self.paused = self.push_header(next).then_some(Paused::BeforeEntry);
-    }
-
-    pub(super) fn push_header(&mut self, header: &BatchHeader) -> bool {
-        if let StageState::Graph(stage) = &mut self.stage { stage.push_header(header) } else { false }
-    }
-
-    /// Queues a batch. Returns the offset after it.
-    pub(super) fn push_batch(&mut self, batch: &Bytes) -> Result<i64, OperatorError> {
-        let header = BatchHeader::parse(batch)?;
-        let end_offset = header.next_offset();
-        if let StageState::Graph(stage) = &mut self.stage
-            && end_offset > self.restart_offset
-            && !(self.role.stage == Stage::Merge && is_padding(batch, &header))
-        {
-            stage.push_batch(batch, self.restart_offset)?;
-            self.has_rows_since_tick = true;
-        }
-        Ok(end_offset.max(self.next_offset))
-    }
-
-    /// Queues a control entry, if it concerns this stage.
-    pub(super) fn push_control(&mut self, control: &Control) {
-        let StageState::Graph(stage) = &mut self.stage else { return };
-        let (pipeline, scan) = (&self.role.pipeline, self.role.stage.scan_index());
+    fn push_control(&mut self, control: &Control) {
+        let (stage, pipeline, scan) = (&mut self.stage, &self.role.pipeline, self.role.stage.scan_index());
         // A savepoint can precede the start entry of the pipeline that it was taken of.
         let is_own = |number: u64| number == pipeline.number || pipeline.lineage.contains(&number);
         match control {
-            Control::Tick(tick) => {
-                stage.push_tick(tick.elapsed_ms, tick.wall_ms);
-                self.has_rows_since_tick = false;
-            }
+            Control::Tick(tick) => stage.push_tick(tick.elapsed_ms, tick.wall_ms),
             Control::Advance(advance)
                 if pipeline.is_target_of(advance, self.role.stage) || stage.writer() == Some(advance.pipeline) =>
             {
@@ -128,5 +52,135 @@ impl Operator {
             }
             _ => {}
         }
+    }
+
+    fn push_advance(&mut self, watermark: i64) {
+        self.stage.push_advance(watermark);
+    }
+
+    fn push_initial_watermark(&mut self, watermark: i64) {
+        self.stage.push_initial_watermark(watermark);
+    }
+
+    fn run(&mut self, last_savepoint: &mut u64, out: &mut Vec<Emission>) -> Result<Step, OperatorError> {
+        let outcome = self.stage.run(out)?;
+        let savepoint = if let RunOutcome::Savepoint(savepoint) = outcome { Some(savepoint) } else { None };
+        *last_savepoint = savepoint.unwrap_or(*last_savepoint);
+        Ok(Step { is_done: outcome == RunOutcome::Idle, savepoint })
+    }
+
+    fn is_idle(&self) -> bool {
+        self.stage.is_idle()
+    }
+
+    fn use_short_runs(&mut self) {
+        self.stage.use_short_runs();
+    }
+
+    fn awaits_start(&self) -> bool {
+        self.stage.awaits_start()
+    }
+
+    fn awaiting_offset(&self) -> Option<i64> {
+        self.stage.awaiting_offset()
+    }
+
+    fn visible_schemas(&self) -> VisibleSchemas {
+        self.stage.visible_schemas()
+    }
+
+    fn set_visible_schemas(&mut self, visible: VisibleSchemas) {
+        self.stage.set_visible_schemas(visible);
+    }
+
+    fn watermark(&self) -> i64 {
+        self.stage.watermark()
+    }
+
+    fn output_watermark(&self) -> Option<i64> {
+        self.stage.output_watermark()
+    }
+
+    fn senders(&self, scan: usize) -> Option<(usize, i64)> {
+        self.stage.senders(scan)
+    }
+
+    fn add_senders(&mut self, scan: usize, count: usize) {
+        self.stage.add_senders(scan, count);
+    }
+
+    fn tick_demand(&self) -> TickDemand {
+        if self.role.stage == Stage::Merge { TickDemand::None } else { self.stage.tick_demand() }
+    }
+
+    fn wall_ms(&self) -> Option<i64> {
+        Some(self.stage.wall_ms())
+    }
+
+    fn clock_ms(&self) -> Option<i64> {
+        self.stage.clock_ms()
+    }
+
+    fn clock_deadline(&self) -> Option<i64> {
+        self.stage.clock_deadline()
+    }
+
+    fn save(&mut self, mut header: Vec<u8>) -> Result<StateWriter, OperatorError> {
+        state::set_warning_flags(&mut header, self.stage.warning_flags());
+        StateWriter::streamed(header, self.stage.save()?)
+    }
+
+    fn restore(&mut self, state: &[u8], warning_flags: u8) -> Result<(), RestoreError> {
+        self.stage.restore(state)?;
+        self.stage.restore_warning_flags(warning_flags);
+        Ok(())
+    }
+
+    fn aligning_savepoint(&self) -> Option<u64> {
+        self.stage.aligning_savepoint()
+    }
+
+    fn save_savepoint(&mut self, header: Vec<u8>) -> Result<Option<StateWriter>, OperatorError> {
+        StateWriter::streamed(header, self.stage.save_savepoint()?).map(Some)
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        self.stage.memory_bytes()
+    }
+
+    fn spilled_bytes(&self) -> u64 {
+        self.stage.store().disk_bytes()
+    }
+
+    fn store(&self) -> Option<&Store> {
+        Some(self.stage.store())
+    }
+
+    fn buffer_bytes(&self) -> u64 {
+        self.stage.buffer_bytes()
+    }
+
+    fn maintain(&mut self) -> Result<(), OperatorError> {
+        Ok(self.stage.store_mut().maintain().map_err(StageError::from)?)
+    }
+
+    fn source_counts(&self) -> SourceCounts {
+        self.stage.source_counts()
+    }
+
+    fn merge_counts(&self) -> MergeCounts {
+        self.stage.merge_counts()
+    }
+
+    fn node_counts(&self) -> Vec<(NodeId, NodeCounts)> {
+        self.stage.node_counts()
+    }
+
+    fn open_windows(&self) -> usize {
+        self.stage.open_windows()
+    }
+
+    fn warnings(&self) -> Vec<Warning> {
+        self.stage.warnings()
     }
 }

@@ -12,7 +12,7 @@
 //! simulation (`tests/simulation`). A *generation* is a version of the pipeline's plan: it starts
 //! at 0, and each `CREATE OR REPLACE` increments it.
 
-mod barrier_alignment;
+mod apply;
 mod compacted;
 mod emission_run;
 mod entry;
@@ -22,6 +22,7 @@ mod log;
 mod outbox;
 mod progress;
 mod role;
+mod runner;
 mod savepoint;
 mod schemas;
 mod senders;
@@ -37,18 +38,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use bytes::Bytes;
-use leat_formats::read_records;
-use leat_operators::GraphStage;
-use leat_operators::stage::{Barrier, Emission, StageError, Target};
-use leat_plan::PlanError;
-use leat_protocol::records::BatchHeader;
+use leat_operators::stage::{Emission, Target};
+use leat_plan::{PlanError, Stage};
 pub use leat_state::Backend;
 use leat_state::Store;
 
-use crate::linear::{LinearMerge, LinearSource};
-
-use self::barrier_alignment::AlignedCopy;
+use self::apply::Paused;
 pub use self::compacted::CompactedInput;
 pub use self::emission_run::EmissionRun;
 pub use self::entry::{
@@ -56,42 +51,27 @@ pub use self::entry::{
     SnapshotPart, SourcePartitions, Switch, Tick,
 };
 pub use self::error::OperatorError;
-use self::graph::Paused;
 pub use self::log::{Entry, RecoveryPoint, min_retained_offset, padding_batch, parse, recovery_point_pipeline};
-use self::outbox as sequences;
 pub use self::outbox::{DeliveryOutcome, Outbox, distance as sequence_distance, sequence_after};
-pub use self::role::{OperatorId, Pipeline, Role, inputs};
+pub use self::role::{LinearEngine, OperatorId, Pipeline, Role, inputs};
+pub use self::runner::{StageRunner, Step};
 pub use self::savepoint::SavepointRestore;
 pub use self::senders::Senders;
 pub use self::snapshot::SnapshotWriter;
+pub use self::spill::SpillStore;
 pub use self::standby::{Standby, StandbyExit};
 pub use self::state::OutputChannel;
 pub use self::state_parts::{PART_BYTES, StatePart, StatePosition, StateReader, StateWriter};
 pub use self::ticks::LeaderClocks;
 
-/// The fixed cost of replaying an entry after a restart, expressed in bytes on top of the entry's
-/// size.
-const ENTRY_REPLAY_COST_BYTES: u64 = 256;
-
-/// The stage that an operator runs, with its state. The table side of a join is a `Source` too.
-#[derive(Debug)]
-pub enum StageState {
-    Source(Box<dyn LinearSource>),
-    Merge(Box<dyn LinearMerge>),
-    Graph(Box<GraphStage>),
-}
-
 #[derive(Debug)]
 pub struct Operator {
     role: Role,
-    stage: StageState,
+    stage: Box<dyn StageRunner>,
     /// The generation (plan version) that the stage runs.
     generation: u32,
     /// The id of the latest savepoint whose barrier was applied.
     last_savepoint: u64,
-    /// During barrier alignment: a copy of the merge stage's state without the records that follow
-    /// a barrier.
-    aligned_copy: Option<AlignedCopy>,
     /// The next sequence number for each target.
     next_sequences: BTreeMap<Target, u32>,
     /// If set, the output partition already has all results before this sequence number, so a merge
@@ -104,10 +84,6 @@ pub struct Operator {
     restart_offset: i64,
     next_offset: i64,
     paused: Option<Paused>,
-    /// The batch that a linear source stage has partly applied, and the offset of the record that
-    /// waits for its schema.
-    paused_batch: Option<Bytes>,
-    awaiting_offset: Option<i64>,
     /// The value of `next_offset` when no change was last pending a flush.
     flushed_offset: i64,
     /// The cost of a replay since the last snapshot: the size of the batches plus
@@ -163,15 +139,12 @@ impl Operator {
             stage,
             generation,
             last_savepoint: 0,
-            aligned_copy: None,
             next_sequences: BTreeMap::new(),
             acked_end_sequence: None,
             next_index,
             restart_offset,
             next_offset: restart_offset,
             paused: None,
-            paused_batch: None,
-            awaiting_offset: None,
             flushed_offset: i64::MIN,
             replay_cost_bytes: 0,
             last_snapshot_bytes: Arc::default(),
@@ -179,8 +152,9 @@ impl Operator {
         }))
     }
 
-    pub fn stage(&self) -> &StageState {
-        &self.stage
+    /// Whether this is an exchange stage of a graph. Only these have a state beyond memory.
+    pub fn is_exchange(&self) -> bool {
+        self.stage.store().is_some() && self.role.stage == Stage::Merge
     }
 
     pub fn generation(&self) -> u32 {
@@ -199,20 +173,16 @@ impl Operator {
 
     /// The input offset before which all changes were emitted.
     pub fn flushed_offset(&self) -> i64 {
-        match &self.stage {
-            _ if self.is_paused() || self.has_pending_flush() => self.flushed_offset,
-            // The start entry has no offset, so its results count as those of the record before it.
-            StageState::Graph(stage) if stage.awaits_start() => self.next_offset.saturating_sub(1),
-            _ => self.next_offset,
+        if self.is_paused() || self.has_pending_flush() {
+            return self.flushed_offset;
         }
+        // The start entry has no offset, so its results count as those of the record before it.
+        self.next_offset.saturating_sub(self.stage.awaits_start().into())
     }
 
     /// Called after a restart, once all existing entries have been applied.
     pub fn finish_replay(&mut self) -> Result<(), OperatorError> {
-        match &mut self.stage {
-            StageState::Source(_) | StageState::Graph(_) => Ok(()),
-            StageState::Merge(stage) => Ok(stage.finish_replay()?),
-        }
+        self.stage.finish_replay()
     }
 
     /// Notifies the operator that the output has all results before `end_sequence`. They are then
@@ -226,175 +196,10 @@ impl Operator {
         self.next_sequences.insert(target, sequence);
     }
 
-    /// Applies the next entry, or its first part: see [`Operator::is_paused`].
-    pub fn apply(&mut self, entry: &Entry, out: &mut Vec<Emission>) -> Result<NextAction, OperatorError> {
-        assert!(!self.is_paused(), "the previous entry is partly applied");
-        let is_graph = matches!(self.stage, StageState::Graph(_));
-        let first_new_emission = out.len();
-        if let StageState::Merge(stage) = &mut self.stage {
-            let next_sequence =
-                self.next_sequences.get(&Target::Output(self.role.partition)).copied().unwrap_or_default();
-            stage.omit_payloads_before(
-                first_new_emission
-                    + self
-                        .acked_end_sequence
-                        .map_or(0, |acked_end_sequence| sequences::distance(next_sequence, acked_end_sequence)),
-            );
-        }
-        let action = match entry {
-            Entry::Batch(batch) => {
-                self.replay_cost_bytes += batch.len() as u64;
-                if is_graph {
-                    self.paused = Some(Paused::InEntry { end_offset: self.push_batch(batch)? });
-                    self.push_header(&BatchHeader::parse(batch)?);
-                    return self.resume(out);
-                }
-                self.apply_batch(batch, self.restart_offset, out)?
-            }
-            Entry::Skipped(header) => {
-                if self.push_header(header) {
-                    self.paused = Some(Paused::InEntry { end_offset: header.next_offset() });
-                    return self.resume(out);
-                }
-                self.next_offset = header.next_offset();
-                NextAction::Continue
-            }
-            // If snapshots counted as replay, those of a partition's readers would trigger each other.
-            Entry::Control(Control::Snapshot(_)) => {
-                self.next_index += 1;
-                self.flushed_offset = self.flushed_offset();
-                return Ok(NextAction::Continue);
-            }
-            Entry::Control(Control::Switch(switch)) => self.apply_switch(*switch),
-            Entry::Control(Control::SnapshotRequest { pipeline } | Control::LossAccepted { pipeline })
-                if *pipeline == self.role.pipeline.number =>
-            {
-                // After a snapshot, no replay finds the acceptance again.
-                self.request_snapshot();
-                NextAction::Continue
-            }
-            Entry::Control(Control::SourcePartitions(entry)) if entry.pipeline == self.role.pipeline.number => {
-                self.add_senders(*entry);
-                NextAction::Continue
-            }
-            Entry::Control(control) if is_graph => {
-                self.push_control(control);
-                self.paused = Some(Paused::InEntry { end_offset: self.next_offset });
-                return self.resume(out);
-            }
-            Entry::Control(control) => self.apply_control(control, out)?,
-            Entry::Other => NextAction::Continue,
-        };
-        if !self.is_paused() {
-            self.finish_entry();
-        }
-        self.advance_sequences(&out[first_new_emission..]);
-        Ok(action)
-    }
-
-    /// Continues with the batch of a linear source stage, once its next record can be decoded.
-    fn resume_batch(&mut self, out: &mut Vec<Emission>) -> Result<NextAction, OperatorError> {
-        let Some(batch) = self.paused_batch.take_if(|_| self.awaiting_offset.is_none()) else {
-            return Ok(NextAction::Continue);
-        };
-        let first_new_emission = out.len();
-        let action = self.apply_batch(&batch, self.next_offset, out)?;
-        if !self.is_paused() {
-            self.finish_entry();
-        }
-        self.advance_sequences(&out[first_new_emission..]);
-        Ok(action)
-    }
-
-    fn finish_entry(&mut self) {
-        self.flushed_offset = self.flushed_offset();
-        self.next_index += 1;
-        self.replay_cost_bytes += ENTRY_REPLAY_COST_BYTES;
-    }
-
-    /// Applies the records of a batch from an offset on, to a linear stage.
-    fn apply_batch(
-        &mut self,
-        batch: &Bytes,
-        first_offset: i64,
-        out: &mut Vec<Emission>,
-    ) -> Result<NextAction, OperatorError> {
-        let mut action = NextAction::Continue;
-        let decoded = read_records(batch)?;
-        let producer_id = decoded.header().producer_id;
-        for record in decoded.refs() {
-            let record = record?;
-            if record.offset < first_offset {
-                continue;
-            }
-            if matches!(&self.stage, StageState::Source(stage) if stage.awaits_schemas(&record)) {
-                (self.paused_batch, self.awaiting_offset) = (Some(batch.clone()), Some(record.offset));
-                self.next_offset = record.offset;
-                break;
-            }
-            self.next_offset = record.offset + 1;
-            self.has_rows_since_tick = true;
-            if self.has_inline_barriers()
-                && let Some(barrier) = Barrier::parse(record.value)
-            {
-                if self.on_barrier(barrier, producer_id, out)? {
-                    action = NextAction::Savepoint(barrier.savepoint);
-                }
-                continue;
-            }
-            let result = match &mut self.stage {
-                StageState::Source(stage) => stage.record(&record, out),
-                StageState::Merge(stage) => stage.record(record.key, record.value, out),
-                StageState::Graph(_) => unreachable!("a graph takes whole batches"),
-            };
-            let aligned =
-                self.aligned_copy.as_mut().map(|aligned| aligned.record(producer_id, record.key, record.value));
-            result.and(aligned.unwrap_or(Ok(())))?;
-        }
-        if let StageState::Merge(stage) = &mut self.stage {
-            let aligned = self.aligned_copy.as_mut().map(AlignedCopy::end_of_entry);
-            stage.end_of_entry(out).and(aligned.unwrap_or(Ok(())))?;
-        }
-        Ok(action)
-    }
-
-    fn apply_switch(&mut self, switch: Switch) -> NextAction {
-        if switch.pipeline != self.role.pipeline.number || switch.generation <= self.generation {
-            return NextAction::Continue;
-        }
-        self.generation = switch.generation;
-        NextAction::SwitchGeneration
-    }
-
-    fn apply_control(&mut self, control: &Control, out: &mut Vec<Emission>) -> Result<NextAction, StageError> {
-        let pipeline = &self.role.pipeline;
-        let StageState::Source(stage) = &mut self.stage else { return Ok(NextAction::Continue) };
-        match control {
-            // If the barrier was written twice, the first one counts.
-            Control::Barrier(entry)
-                if entry.pipeline == pipeline.number && entry.barrier.savepoint > self.last_savepoint =>
-            {
-                self.last_savepoint = entry.barrier.savepoint;
-                stage.emit_barrier(entry.barrier, out);
-                return Ok(NextAction::Savepoint(self.last_savepoint));
-            }
-            Control::Tick(tick) => {
-                stage.tick(tick.elapsed_ms, tick.wall_ms, out)?;
-                self.has_rows_since_tick = false;
-            }
-            Control::Start(start) if start.pipeline == pipeline.number => stage.on_start(out),
-            Control::Advance(advance) if pipeline.is_target_of(advance, self.role.stage) => {
-                stage.advance_watermark(advance.watermark, out)?
-            }
-            _ => {}
-        }
-        Ok(NextAction::Continue)
-    }
-
     fn advance_sequences(&mut self, out: &[Emission]) {
         for adjacent in out.chunk_by(|a, b| a.target == b.target) {
             let next_sequence = self.next_sequences.entry(adjacent[0].target).or_default();
-            *next_sequence = sequences::sequence_after(*next_sequence, adjacent.len());
+            *next_sequence = sequence_after(*next_sequence, adjacent.len());
         }
     }
 }

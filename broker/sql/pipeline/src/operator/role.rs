@@ -1,20 +1,20 @@
 //! The role of an operator: its pipeline, stage and partition, and everything derived from the
 //! metadata.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use leat_formats::schema::Schemas;
 use leat_operators::stage::Target;
 use leat_operators::{GraphStage, StageConfig};
 use leat_plan::graph::{Graph, Layout, NodeId, StageKind};
-use leat_plan::{PhysicalPlan, PlanError, Source, Stage};
+use leat_plan::{PhysicalPlan, Plan, PlanError, Source, Stage};
 use leat_protocol::Uuid;
 use leat_state::{Backend, Store};
 
-use crate::linear::LinearEngine;
-
-use super::StageState;
+use super::StageRunner;
 use super::entry::Advance;
+use super::graph::GraphRunner;
 use leat_metadata::PipelineTopicIds;
 use leat_protocol::records::{PIPELINE_IDS, PIPELINE_TASK_MASK};
 
@@ -26,6 +26,12 @@ pub fn inputs(topics: &PipelineTopicIds) -> impl Iterator<Item = (Stage, Uuid)> 
     let inputs = [(Stage::Source, Some(topics.source)), (Stage::Merge, topics.partials), (Stage::Table, topics.table)];
     let scans = (1..).map_while(Stage::of_scan).zip(topics.further_sources.iter().copied());
     inputs.into_iter().filter_map(|(stage, topic)| Some((stage, topic?))).chain(scans)
+}
+
+/// Creates the stages of linear plans. `leat-linear` implements it, and depends on this crate.
+pub trait LinearEngine: Debug + Sync {
+    /// A stage with empty state. `wall_ms` is the wall clock at the pipeline's start.
+    fn new_stage(&self, role: &Role, plan: Arc<Plan>, wall_ms: i64) -> Result<Box<dyn StageRunner>, PlanError>;
 }
 
 /// Settings shared by all stages of a pipeline.
@@ -199,7 +205,7 @@ impl Role {
         generation: u32,
         wall_ms: i64,
         store: Option<Store>,
-    ) -> Result<Option<StageState>, PlanError> {
+    ) -> Result<Option<Box<dyn StageRunner>>, PlanError> {
         let stage = self.pipeline.plan_of(generation)?.map(|plan| match plan {
             PhysicalPlan::Linear(plan) => self.pipeline.linear.new_stage(self, plan, wall_ms),
             PhysicalPlan::Graph(graph) => self.new_graph_stage(graph, wall_ms, store),
@@ -207,9 +213,15 @@ impl Role {
         stage.transpose()
     }
 
-    fn new_graph_stage(&self, graph: Arc<Graph>, wall_ms: i64, store: Option<Store>) -> Result<StageState, PlanError> {
+    fn new_graph_stage(
+        &self,
+        graph: Arc<Graph>,
+        wall_ms: i64,
+        store: Option<Store>,
+    ) -> Result<Box<dyn StageRunner>, PlanError> {
         let store = store.unwrap_or_else(|| Store::new(self.pipeline.backend.clone()));
-        Ok(StageState::Graph(Box::new(GraphStage::new(self.stage_config(graph, wall_ms)?, store)?)))
+        let stage = GraphStage::new(self.stage_config(graph, wall_ms)?, store)?;
+        Ok(Box::new(GraphRunner { role: self.clone(), stage }))
     }
 
     pub(super) fn stage_config(&self, graph: Arc<Graph>, wall_ms: i64) -> Result<StageConfig, PlanError> {

@@ -1,5 +1,5 @@
-//! Restores an operator from another pipeline's savepoint. Its state is migrated if that pipeline had
-//! other columns, aggregates or partitions, or was linear.
+//! Saves an operator for a savepoint, and restores one from another pipeline's. Its state is migrated
+//! if that pipeline had other columns, aggregates or partitions, or another engine.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,8 +8,10 @@ use leat_operators::{RestoreError, StageMigration, StageUpgrade};
 use leat_plan::graph::{Layout, Migration};
 use leat_plan::{PhysicalPlan, PlanError, Stage};
 
-use super::state_parts::{StatePosition, StateReader};
-use super::{Operator, Role, StageState, state};
+use super::graph::GraphRunner;
+use super::snapshot::channels_with_deferred;
+use super::state_parts::{StatePosition, StateReader, StateWriter};
+use super::{Operator, OperatorError, Role, state};
 
 /// The caller adds the state of each [task](SavepointRestore::next_task), and after each calls
 /// [`SavepointRestore::step`] until it returns false.
@@ -112,8 +114,8 @@ impl SavepointRestore {
             Method::Migration(migration, _) => (migration.finish()?, Vec::new()),
             Method::Upgrade(upgrade) => upgrade.finish()?,
         };
-        let operator = Operator::new(role, 0, 0, position.last_index + 1, position.next_offset)?;
-        let operator = operator.map(|operator| Operator { stage: StageState::Graph(Box::new(stage)), ..operator });
+        let operator = Operator::new(role.clone(), 0, 0, position.last_index + 1, position.next_offset)?;
+        let operator = operator.map(|operator| Operator { stage: Box::new(GraphRunner { role, stage }), ..operator });
         Ok(operator.filter(|it| it.has_schemas(it.visible_schemas())).map(|operator| (operator, deferred)))
     }
 }
@@ -122,5 +124,32 @@ impl Operator {
     /// The latest savepoint whose barrier was applied; 0 for none.
     pub fn last_savepoint(&self) -> u64 {
         self.last_savepoint
+    }
+
+    /// The savepoint whose remaining barriers an exchange stage is waiting for.
+    pub fn aligning_savepoint(&self) -> Option<u64> {
+        self.stage.aligning_savepoint()
+    }
+
+    /// Passes over the savepoint whose barrier has arrived.
+    pub fn skip_savepoint(&mut self) {
+        self.stage.skip_savepoint();
+    }
+
+    /// Starts to save the state for a savepoint, once its barrier has arrived; `None` if a snapshot
+    /// has abandoned it.
+    pub fn start_savepoint(&mut self, savepoint: u64) -> Result<Option<(StatePosition, StateWriter)>, OperatorError> {
+        // A pipeline that starts from the savepoint gets new, empty internal topics, so there is no
+        // position to resume from.
+        let position = if self.role.stage == Stage::Merge || self.role.pipeline.plan.source().upstream_watermark {
+            StatePosition { last_index: 0, next_offset: 0 }
+        } else {
+            // A graph pauses within the barrier's entry.
+            let last_index = if self.is_paused() { self.next_index } else { self.next_index - 1 };
+            StatePosition { last_index, next_offset: self.next_offset }
+        };
+        let channels = channels_with_deferred(BTreeMap::new(), self.stage.take_savepoint_emissions());
+        let header = state::encode(self.generation, savepoint, &channels)?;
+        Ok(self.stage.save_savepoint(header)?.map(|state| (position, state)))
     }
 }

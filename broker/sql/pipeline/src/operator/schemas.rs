@@ -6,26 +6,18 @@
 
 use leat_formats::schema::VisibleSchemas;
 
-use super::{Operator, StageState};
+use super::Operator;
 
 impl Operator {
     /// The offset of the record at which the operator is paused until
     /// [`Operator::set_visible_schemas`].
     pub fn awaiting_offset(&self) -> Option<i64> {
-        match &self.stage {
-            StageState::Source(_) => self.awaiting_offset,
-            StageState::Merge(_) => None,
-            StageState::Graph(stage) => stage.awaiting_offset(),
-        }
+        self.stage.awaiting_offset()
     }
 
     /// The schemas that the records of the source see.
     pub fn visible_schemas(&self) -> VisibleSchemas {
-        match &self.stage {
-            StageState::Source(stage) => stage.visible_schemas(),
-            StageState::Merge(_) => VisibleSchemas::default(),
-            StageState::Graph(stage) => stage.visible_schemas(),
-        }
+        self.stage.visible_schemas()
     }
 
     /// Extends the schemas that the records of the source see. Returns false, and changes nothing,
@@ -35,12 +27,7 @@ impl Operator {
         if !self.has_schemas(visible) {
             return false;
         }
-        match &mut self.stage {
-            StageState::Source(stage) => stage.set_visible_schemas(visible),
-            StageState::Merge(_) => {}
-            StageState::Graph(stage) => stage.set_visible_schemas(visible),
-        }
-        self.awaiting_offset = None;
+        self.stage.set_visible_schemas(visible);
         true
     }
 

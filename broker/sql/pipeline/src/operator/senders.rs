@@ -6,7 +6,7 @@ use leat_plan::Stage;
 use leat_plan::graph::Layout;
 
 use super::snapshot::channels_with_deferred;
-use super::{Operator, OperatorError, Pipeline, RestoredOperator, SourcePartitions, StageState};
+use super::{Operator, OperatorError, Pipeline, RestoredOperator};
 
 /// What a later stage knows about the partitions of one source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,36 +42,18 @@ impl Operator {
             count: count as u32,
             watermark,
         };
-        match &self.stage {
-            StageState::Source(_) => Vec::new(),
-            StageState::Merge(stage) => vec![senders(0, (stage.sender_count(), stage.watermark()))],
-            StageState::Graph(stage) => {
-                let scans = 0..=self.role.pipeline.topics.further_sources.len();
-                scans.filter_map(|scan| Some(senders(scan, stage.senders(scan)?))).collect()
-            }
-        }
-    }
-
-    pub(super) fn add_senders(&mut self, SourcePartitions { scan, count, .. }: SourcePartitions) {
-        match &mut self.stage {
-            StageState::Source(_) => {}
-            StageState::Merge(stage) => stage.add_senders(count as usize),
-            StageState::Graph(stage) => stage.add_senders(scan.into(), count as usize),
-        }
+        let scans = 0..=self.role.pipeline.topics.further_sources.len();
+        scans.filter_map(|scan| Some(senders(scan, self.stage.senders(scan)?))).collect()
     }
 
     /// Gives a new source stage the watermark of its [start entry](super::PipelineStart::watermark).
     pub fn with_initial_watermark(mut self, watermark: Option<i64>) -> Result<RestoredOperator, OperatorError> {
         let mut out = Vec::new();
-        match (&mut self.stage, watermark) {
-            (StageState::Source(stage), Some(watermark)) => stage.advance_watermark(watermark, &mut out)?,
-            (StageState::Graph(stage), Some(watermark)) => {
-                stage.push_initial_watermark(watermark);
-                while !stage.is_idle() {
-                    stage.run(&mut out)?;
-                }
+        if let Some(watermark) = watermark {
+            self.stage.push_initial_watermark(watermark);
+            while !self.stage.is_idle() {
+                self.stage.run(&mut self.last_savepoint, &mut out)?;
             }
-            (StageState::Merge(_), _) | (_, None) => {}
         }
         self.advance_sequences(&out);
         Ok((self, channels_with_deferred(BTreeMap::new(), out)))

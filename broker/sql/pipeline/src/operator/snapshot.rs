@@ -9,10 +9,9 @@ use leat_operators::RestoreError;
 use leat_operators::stage::{Emission, Target};
 
 use super::entry::{Control, SnapshotPart};
-use super::outbox;
 use super::state::{self, OutputChannel};
 use super::state_parts::{StatePosition, StateReader, StateWriter};
-use super::{Operator, OperatorError, OperatorId, RestoredOperator, Role, StageState};
+use super::{Operator, OperatorError, OperatorId, RestoredOperator, Role, outbox};
 
 /// While a merge stage waits for savepoint barriers, the snapshot interval is multiplied by this
 /// factor. A snapshot taken during that wait abandons the savepoint.
@@ -70,7 +69,7 @@ impl Operator {
     pub fn is_snapshot_due(&self, interval_bytes: u64) -> bool {
         // Postpone snapshots between the barriers of a savepoint, so that a restart sees all of
         // them.
-        let factor = if self.aligned_copy.is_some() { ALIGNMENT_INTERVAL_FACTOR } else { 1 };
+        let factor = if self.stage.postpones_snapshots() { ALIGNMENT_INTERVAL_FACTOR } else { 1 };
         !self.is_paused()
             && self.replay_cost_bytes >= factor * interval_bytes.max(self.last_snapshot_bytes.load(Relaxed))
     }
@@ -94,22 +93,9 @@ impl Operator {
     fn save_state(&mut self, deferred: &[Emission]) -> Result<StateWriter, OperatorError> {
         assert!(!self.is_paused(), "an entry is partly applied");
         let channels = channels_with_deferred(self.channels(), deferred.to_vec());
-        let mut state = state::encode(self.generation, self.last_savepoint, &channels)?;
+        let header = state::encode(self.generation, self.last_savepoint, &channels)?;
         self.advance_sequences(deferred);
-        self.aligned_copy = None;
-        match &mut self.stage {
-            StageState::Source(stage) => stage.save(&mut state)?,
-            StageState::Merge(stage) => {
-                // Growing by doubling would hold the state twice.
-                state.reserve(stage.bytes() + stage.spilled_bytes());
-                stage.save(&mut state)?;
-            }
-            StageState::Graph(stage) => {
-                state::set_warning_flags(&mut state, stage.warning_flags());
-                return StateWriter::streamed(state, stage.save()?);
-            }
-        }
-        Ok(StateWriter::whole(state))
+        self.stage.save(header)
     }
 
     /// All parts of a snapshot at once. For small states only.
@@ -167,15 +153,10 @@ impl Operator {
         let operator =
             Operator::with_store(role, generation, wall_ms, position.last_index + 1, position.next_offset, store)?;
         let Some(mut operator) = operator else { return Ok(None) };
-        match (&mut operator.stage, has_store) {
-            (StageState::Source(stage), false) => stage.restore(&state)?,
-            (StageState::Merge(stage), false) => stage.restore(&state)?,
-            (StageState::Graph(stage), true) => {
-                stage.restore(&state)?;
-                stage.restore_warning_flags(header.warning_flags);
-            }
-            _ => return Err(RestoreError::UnknownFormat),
+        if has_store != operator.stage.store().is_some() {
+            return Err(RestoreError::UnknownFormat);
         }
+        operator.stage.restore(&state, header.warning_flags)?;
         (operator.last_snapshot_bytes, operator.last_savepoint) = (Arc::new(state_bytes.into()), header.last_savepoint);
         Ok(operator.has_schemas(operator.visible_schemas()).then_some((operator, header.channels)))
     }

@@ -15,11 +15,8 @@ use leat_formats::schema::VisibleSchemas;
 use leat_operators::stage::{Emission, emission_bytes};
 
 use super::entry::{Control, SnapshotPart};
-use super::log::Entry;
-use super::log::min_retained_offset;
-use super::outbox;
-use super::state;
-use super::{NextAction, Operator, OperatorError, RestoredOperator, SnapshotWriter, StageState};
+use super::log::{Entry, min_retained_offset};
+use super::{NextAction, Operator, OperatorError, RestoredOperator, SnapshotWriter, outbox, state};
 
 /// Maximum bytes of buffered emissions.
 const BUFFER_BYTES_MAX: usize = 16 << 20;
@@ -187,7 +184,7 @@ impl Standby {
         }
         self.buffer(index, out);
         self.is_snapshot_due = self.operator.is_snapshot_due(snapshot_interval_bytes);
-        while self.is_snapshot_due && !matches!(self.operator.stage, StageState::Graph(_)) {
+        while self.is_snapshot_due && self.operator.stage.store().is_none() {
             self.checksum_next_part()?;
         }
         Ok(())

@@ -58,7 +58,7 @@ pub struct StateWriter {
 
 impl StateWriter {
     /// A writer for a state that is in memory.
-    pub(super) fn whole(state: Vec<u8>) -> StateWriter {
+    pub fn whole(state: Vec<u8>) -> StateWriter {
         let count = u32::try_from(state.len().div_ceil(PART_BYTES)).unwrap_or(u32::MAX);
         StateWriter { buffer: Bytes::from(state).into(), export: None, count, next_index: 0, written_bytes: 0 }
     }

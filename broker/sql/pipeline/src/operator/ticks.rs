@@ -4,7 +4,7 @@ use leat_operators::stage::TickDemand;
 use leat_plan::Stage;
 use leat_plan::graph::CLOCK_INTERVAL_MS;
 
-use super::{Operator, Pipeline, Role, StageState};
+use super::{Operator, Pipeline, Role};
 
 /// The times, in milliseconds, from which a leader decides whether a tick is due.
 #[derive(Debug, Clone, Copy)]
@@ -49,22 +49,14 @@ impl Role {
 }
 
 impl Operator {
-    fn tick_demand(&self) -> TickDemand {
-        match &self.stage {
-            StageState::Source(stage) => stage.tick_demand(),
-            StageState::Graph(stage) if self.role.stage != Stage::Merge => stage.tick_demand(),
-            StageState::Graph(_) | StageState::Merge(_) => TickDemand::None,
-        }
-    }
-
     /// Whether changes are waiting to be flushed.
     pub fn has_pending_flush(&self) -> bool {
-        self.tick_demand() == TickDemand::Flush
+        self.stage.tick_demand() == TickDemand::Flush
     }
 
     /// Milliseconds until a tick is due; `None` if none is needed.
     pub fn ms_until_tick(&self, clocks: &LeaderClocks) -> Option<i64> {
-        let stage_due_ms = match self.tick_demand() {
+        let stage_due_ms = match self.stage.tick_demand() {
             TickDemand::None => None,
             TickDemand::AfterInactivity(ms) => Some(ms.saturating_sub(clocks.inactive_ms)),
             TickDemand::Flush => Some(clocks.until_flush_ms),
@@ -77,15 +69,14 @@ impl Operator {
 
     /// The value of `NOW()` in the stage's temporal filters; `None` without one.
     pub fn clock_ms(&self) -> Option<i64> {
-        if let StageState::Graph(stage) = &self.stage { stage.clock_ms() } else { None }
+        self.stage.clock_ms()
     }
 
     /// Milliseconds until a temporal filter adds or retracts a row.
     fn ms_until_clock_deadline(&self, clocks: &LeaderClocks) -> Option<i64> {
         // Timers do not follow adjustments of the wall clock, so it is read again this often.
         const WAIT_MS_MAX: i64 = 10_000;
-        let StageState::Graph(stage) = &self.stage else { return None };
-        let deadline = stage.clock_deadline()?.max(clocks.committed_wall_ms.saturating_add(CLOCK_INTERVAL_MS));
+        let deadline = self.stage.clock_deadline()?.max(clocks.committed_wall_ms.saturating_add(CLOCK_INTERVAL_MS));
         Some(deadline.saturating_sub(clocks.wall_ms).min(WAIT_MS_MAX))
     }
 
@@ -93,11 +84,7 @@ impl Operator {
     /// windows have closed, which the [delay of an upload](leat_operators::time) is derived from.
     pub fn ms_until_wall_clock_tick(&self, clocks: &LeaderClocks) -> Option<i64> {
         let max_future_ms = self.max_future_ms?;
-        let applied_wall_ms = match &self.stage {
-            StageState::Source(stage) => stage.wall_ms(),
-            StageState::Merge(_) => return None,
-            StageState::Graph(stage) => stage.wall_ms(),
-        };
+        let applied_wall_ms = self.stage.wall_ms()?;
         let interval_ms =
             if self.has_rows_since_tick { wall_clock_interval_ms(max_future_ms) } else { (max_future_ms / 2).max(100) };
         let lag_ms = clocks.wall_ms.saturating_sub(applied_wall_ms.max(clocks.committed_wall_ms));
