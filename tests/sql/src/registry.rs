@@ -207,13 +207,11 @@ impl Harness {
 
     /// Compiles a statement again with the statistics of its sources, if they matter.
     fn compile_with(&self, statement: &Statement, session: &Session) -> Result<Compiled, String> {
-        let is_continuous =
-            |action: &compile::Action| !matches!(action, compile::Action::Query(query) if query.is_bounded);
+        let request = compile::Request { now_ms: self.wall_ms, until_end: false };
         let compile = |catalog: &Catalog| {
-            compile::with_current_time(statement, session, self.wall_ms, is_continuous, |session| {
-                compile::compile(statement, catalog, session)
-            })
-            .map_err(|error| error.to_string())
+            compile::compile_request(statement, catalog, session, request)
+                .map(|it| it.0)
+                .map_err(|error| error.to_string())
         };
         let compiled = compile(&self.catalog)?;
         let Some(graph) = compiled.action.graph().filter(|graph| needs_statistics(graph)) else { return Ok(compiled) };

@@ -67,19 +67,12 @@ pub(super) fn compile_with_parameters(
     settings: &Overrides,
     until_end: bool,
 ) -> Result<(Compiled, Vec<PgType>), Failure> {
-    let compile = if until_end { compile::compile_until_end } else { compile::compile };
-    let session = Session::from_settings(settings.clone());
-    let compiled = compile::infer_parameters(&statement.parameters, || {
-        compile::with_current_time(
-            statement,
-            &session,
-            leat_node::clock::now_ms(),
-            super::query::is_continuous,
-            |session| compile(statement, &catalog.definitions, session),
-        )
-    });
-    let (compiled, parameters) = compiled.map_err(|error| {
-        let compiles = |settings| compile(statement, &catalog.definitions, &Session::from_settings(settings)).is_ok();
+    let request = compile::Request { now_ms: leat_node::clock::now_ms(), until_end };
+    let compile = |settings: Overrides| {
+        compile::compile_request(statement, &catalog.definitions, &Session::from_settings(settings), request)
+    };
+    let (compiled, parameters) = compile(settings.clone()).map_err(|error| {
+        let compiles = |settings| compile(settings).is_ok();
         match edition::remedy(server, catalog, &statement.kind, settings, compiles) {
             Some(remedy) => Failure::from(error).with_hint(&remedy),
             None => Failure::from(error),

@@ -1,6 +1,7 @@
 //! `ASSERT VALUES`: compiles to a query and the row that it must return.
 
 use super::catalog::{Catalog, Definition, SourceKind};
+use super::context::CompileContext;
 use super::insert::{eval_constant, resolve_source};
 use super::session::Session;
 use super::typer::location_of;
@@ -38,7 +39,12 @@ impl RowAssertion {
     }
 }
 
-pub(super) fn row(assert: &AssertRow, catalog: &Catalog, session: &Session) -> Result<Action, Error> {
+pub(super) fn row(
+    assert: &AssertRow,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<Action, Error> {
     let definition = resolve_source(&assert.source, catalog)?;
     if assert.expect_absent && definition.kind == SourceKind::Stream {
         let error =
@@ -57,7 +63,7 @@ pub(super) fn row(assert: &AssertRow, catalog: &Catalog, session: &Session) -> R
         _ => return Err(Error::at(assert.source.at, "invalid stream or table name")),
     };
     let Compiled { action: query, .. } =
-        super::statement::select(&query, catalog, session, true).map_err(at_source_name)?;
+        super::statement::select(&query, catalog, session, true, context).map_err(at_source_name)?;
     let rules = session.rules(definition.dialect);
     let mut expected_row = Vec::new();
     for (at, value) in assert.values.iter().enumerate() {
@@ -67,7 +73,7 @@ pub(super) fn row(assert: &AssertRow, catalog: &Catalog, session: &Session) -> R
             _ => None,
         };
         let data_type = data_type.cloned().unwrap_or(Type::Null);
-        let constant = leat_values::expr::Expr::Literal(eval_constant(value, &data_type, rules)?);
+        let constant = leat_values::expr::Expr::Literal(eval_constant(value, &data_type, rules, context)?);
         let shown = super::time::displayed(constant, &data_type, rules);
         let expected = shown.eval(&[]).map_err(|error| Error::evaluating(location_of(value), error))?;
         expected_row.push(to_result_json(&query, at, &data_type, &expected));

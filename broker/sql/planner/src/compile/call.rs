@@ -1,6 +1,7 @@
 //! Compiles function calls.
 
 use super::catalog::Dialect;
+use super::context::CompileContext;
 use super::overload::{OverloadError, apply_overload};
 use super::postgresql;
 use super::scope::TypedExpr;
@@ -65,7 +66,11 @@ pub(super) fn check_edition(expr: &ast::Expr, corrections: &super::Corrections) 
 }
 
 /// Returns the arguments of a call; `*` counts as none.
-pub(super) fn arguments(call: &ast::Function, at: Location) -> Result<Vec<&ast::Expr>, Error> {
+pub(super) fn arguments<'a>(
+    call: &'a ast::Function,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Vec<&'a ast::Expr>, Error> {
     let FunctionArguments::List(list) = &call.args else { return Ok(Vec::new()) };
     let mut arguments = Vec::new();
     for argument in &list.args {
@@ -73,7 +78,7 @@ pub(super) fn arguments(call: &ast::Function, at: Location) -> Result<Vec<&ast::
             FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => arguments.push(expr),
             FunctionArg::Unnamed(FunctionArgExpr::Wildcard) if list.args.len() == 1 => {}
             FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
-                super::notices::add(Notice::warning(
+                context.note(Notice::warning(
                     Code::NoEffect,
                     format!("{} ignores the argument *: name the columns instead.", call.name),
                 ));
@@ -90,6 +95,7 @@ pub(super) fn arguments(call: &ast::Function, at: Location) -> Result<Vec<&ast::
 /// Compiles function calls, including those with special syntax: `EXTRACT(HOUR FROM t)`,
 /// `TRIM(BOTH ' ' FROM x)`.
 pub(super) fn compile_call(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     if let Some(result) = time::compile_call(expr, resolver)? {
         return Ok(result);
     }
@@ -105,9 +111,11 @@ pub(super) fn compile_call(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Res
             )
             .expected("YEAR, MONTH, DAY, HOUR ..."));
         }
-        ast::Expr::Extract { field, expr, .. } => return extract(&field.to_string(), compile(expr)?, rules, at),
-        ast::Expr::Ceil { expr, field } => return round("CEIL", compile(expr)?, field, rules, at),
-        ast::Expr::Floor { expr, field } => return round("FLOOR", compile(expr)?, field, rules, at),
+        ast::Expr::Extract { field, expr, .. } => {
+            return extract(&field.to_string(), compile(expr)?, rules, at, context);
+        }
+        ast::Expr::Ceil { expr, field } => return round("CEIL", compile(expr)?, field, rules, at, context),
+        ast::Expr::Floor { expr, field } => return round("FLOOR", compile(expr)?, field, rules, at, context),
         ast::Expr::Position { expr, r#in } => ("POSITION", vec![compile(expr)?, compile(r#in)?]),
         ast::Expr::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
             let mut arguments = vec![compile(expr)?, compile(overlay_what)?, compile(overlay_from)?];
@@ -140,7 +148,7 @@ pub(super) fn compile_call(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Res
         }
         ast::Expr::IsJson { expr, kind, negated, unique_keys: None } => {
             let kind = kind.as_ref().map_or(String::new(), ToString::to_string);
-            let is_json = function("IS_JSON", rules, vec![compile(expr)?, value(&kind)], at)?;
+            let is_json = function("IS_JSON", rules, vec![compile(expr)?, value(&kind)], at, context)?;
             return Ok(if *negated {
                 TypedExpr::new(Expr::Not(is_json.expr.into()), is_json.data_type)
             } else {
@@ -156,18 +164,24 @@ pub(super) fn compile_call(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Res
             return Err(Error::unsupported(at, format!("the expression '{text}' is not supported")));
         }
     };
-    function(name, rules, arguments, at)
+    function(name, rules, arguments, at, context)
 }
 
 /// Compiles `EXTRACT` of a date or a time.
-pub(super) fn extract(field: &str, operand: TypedExpr, rules: DialectRules, at: Location) -> Result<TypedExpr, Error> {
+pub(super) fn extract(
+    field: &str,
+    operand: TypedExpr,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<TypedExpr, Error> {
     // Sunday is 1 in Flink, and 0 in PostgreSQL and DuckDB.
     if field.eq_ignore_ascii_case("DOW") && rules.sunday_is_zero {
-        let day = function("DAYOFWEEK", rules, vec![operand], at)?;
+        let day = function("DAYOFWEEK", rules, vec![operand], at, context)?;
         let one = TypedExpr::new(Expr::Literal(Value::Int(1)), Type::Integer);
-        return super::number::arithmetic(leat_values::expr::Operator::Subtract, day, one, rules, at);
+        return super::number::arithmetic(leat_values::expr::Operator::Subtract, day, one, rules, at, context);
     }
-    function("EXTRACT", rules, vec![value(field), operand], at)
+    function("EXTRACT", rules, vec![value(field), operand], at, context)
 }
 
 /// Builds a string literal expression.
@@ -182,25 +196,27 @@ fn round(
     field: &CeilFloorKind,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     let mut arguments = vec![operand];
     match field {
         CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime) => {}
         CeilFloorKind::DateTimeField(unit) => arguments.push(value(&unit.to_string())),
         CeilFloorKind::Scale(scale) if rules.corrections.rounds_to_scale => {
-            arguments.push(super::number::literal(scale, rules)?);
+            arguments.push(super::number::literal(scale, rules, context)?);
         }
-        CeilFloorKind::Scale(_) => super::notices::add(Notice::warning(
+        CeilFloorKind::Scale(_) => context.note(Notice::warning(
             Code::NoEffect,
             format!(
                 "with this statement's rules, {name} ignores its scale: for two digits, write {name}(x * 100) / 100."
             ),
         )),
     }
-    function(name, rules, arguments, at)
+    function(name, rules, arguments, at, context)
 }
 
 fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let mut name = called_name(call);
     if resolver.rules().has_postgres_types
         && let Some(bare) = name.strip_prefix("PG_CATALOG.").filter(|it| postgresql::is_function(it, resolver.rules()))
@@ -208,7 +224,7 @@ fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Resu
         name = bare.to_owned();
     }
     let rules = resolver.rules();
-    conventions::check_name(&name, call, rules);
+    conventions::check_name(&name, call, rules, context);
     if let Some(over) = &call.over {
         return resolver.compile_over(call, over, &name, at);
     }
@@ -225,7 +241,7 @@ fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Resu
         return Err(Error::of(SqlState::WRONG_OBJECT_TYPE, at, "FILTER is only allowed on an aggregate"));
     }
     if rules.has_postgres_types && postgresql::json::is_function(&name) {
-        let values = arguments(call, at)?.into_iter().map(|it| compile_expr(it, resolver));
+        let values = arguments(call, at, context)?.into_iter().map(|it| compile_expr(it, resolver));
         return postgresql::json::function(&name, &values.collect::<Result<Vec<_>, _>>()?, resolver, at);
     }
     if let Some(json) = super::json::call(call, &name, at, resolver)? {
@@ -234,14 +250,15 @@ fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Resu
     if super::lambda::takes_lambda(&name) {
         return super::lambda::call(call, &name, at, resolver);
     }
-    let raw_arguments = arguments(call, at)?;
-    let now = Expr::Literal(rules.now_ms.map_or(Value::Null, Value::Int));
-    if let Some(current) = time::current_time(&name, now, rules).filter(|_| time::selects_clock(&name, &raw_arguments))
+    let raw_arguments = arguments(call, at, context)?;
+    let now = || Expr::Literal(rules.now.map_or(Value::Null, |now| Value::Int(context.read_time(now))));
+    if time::selects_clock(&name, &raw_arguments)
+        && let Some(current) = time::current_time(&name, now(), rules, context)
     {
         let message = format!(
             "{name} is not deterministic across replicas and replays, so a continuous statement can only filter by it"
         );
-        return rules.now_ms.map(|_| current).ok_or_else(|| Error::at(at, message).expected(time::CLOCK_USAGE));
+        return rules.now.map(|_| current).ok_or_else(|| Error::at(at, message).expected(time::CLOCK_USAGE));
     }
     if super::bind::random::is_call(call) {
         return super::bind::random::compile(at, resolver);
@@ -272,9 +289,7 @@ fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Resu
                 postgresql::to_text(argument, compile_expr(argument, resolver)?, resolver)?
             }
             // The statement asks for rounding.
-            _ if name == "ROUND" => {
-                super::notices::without(&strict::ROUNDED_NUMERIC, || compile_expr(argument, resolver))?
-            }
+            _ if name == "ROUND" => context.without(&strict::ROUNDED_NUMERIC, || compile_expr(argument, resolver))?,
             _ => compile_expr(argument, resolver)?,
         });
     }
@@ -295,12 +310,18 @@ fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Resu
         *array = cast.apply(array.clone(), resolver)?;
     }
     time::localize_arguments(&name, &mut arguments, resolver);
-    function(&name, rules, arguments, at).map(|result| time::keep_parsed_micros(result, rules))
+    function(&name, rules, arguments, at, context).map(|result| time::keep_parsed_micros(result, rules, context))
 }
 
 /// Compiles `left || right`.
-pub(super) fn concat(left: TypedExpr, right: TypedExpr, rules: DialectRules, at: Location) -> Result<TypedExpr, Error> {
-    function("||", rules, vec![left, right], at)
+pub(super) fn concat(
+    left: TypedExpr,
+    right: TypedExpr,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<TypedExpr, Error> {
+    function("||", rules, vec![left, right], at, context)
 }
 
 /// Compiles `left + right` on strings. The result is null if either operand is null, even in a
@@ -310,14 +331,21 @@ pub(super) fn concat_strict(
     right: TypedExpr,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
-    concat(left, right, DialectRules { dialect: Dialect::Flink, ..rules }, at)
+    concat(left, right, DialectRules { dialect: Dialect::Flink, ..rules }, at, context)
 }
 
 /// Builds an expression that parses a string with a date-time pattern into milliseconds since the
 /// Unix epoch.
-pub(super) fn parse_time(operand: Expr, pattern: &str, rules: DialectRules, at: Location) -> Result<Expr, Error> {
-    function("STRINGTOTIMESTAMP", rules, vec![TypedExpr::new(operand, Type::String), value(pattern)], at)
+pub(super) fn parse_time(
+    operand: Expr,
+    pattern: &str,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Expr, Error> {
+    function("STRINGTOTIMESTAMP", rules, vec![TypedExpr::new(operand, Type::String), value(pattern)], at, context)
         .map(|time| time.expr)
 }
 
@@ -327,20 +355,21 @@ pub(super) fn function(
     rules: DialectRules,
     arguments: Vec<TypedExpr>,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
-    if let Some(call) = time::call_overload(name, &arguments, rules, at)? {
+    if let Some(call) = time::call_overload(name, &arguments, rules, at, context)? {
         return Ok(call);
     }
-    if let Some(call) = postgresql::function(name, &arguments, rules, at)? {
+    if let Some(call) = postgresql::function(name, &arguments, rules, at, context)? {
         return Ok(call);
     }
     let operands = Vec::from_iter(arguments.iter().map(|it| (&it.expr, &it.data_type)));
     let overloads = rules.library().candidates(name, &operands);
     let mut mismatch = None;
     for &function in &overloads {
-        match apply_overload(function, arguments.clone(), rules, at) {
+        match apply_overload(function, arguments.clone(), rules, at, context) {
             Ok(call) => {
-                conventions::check_call(function.name(), &arguments, rules);
+                conventions::check_call(function.name(), &arguments, rules, context);
                 return Ok(call);
             }
             // The overload matches, but an argument such as a pattern is invalid. Report that
@@ -350,7 +379,7 @@ pub(super) fn function(
         }
     }
     if postgresql::is_function(name, rules) && (overloads.is_empty() || rules.is_strict) {
-        let borrowed = postgresql::borrowed_function(name, &arguments, rules, at);
+        let borrowed = postgresql::borrowed_function(name, &arguments, rules, at, context);
         if borrowed.is_ok() || overloads.is_empty() {
             return borrowed;
         }

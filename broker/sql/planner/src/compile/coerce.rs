@@ -1,5 +1,6 @@
 //! Implicit conversions: finds the common type of values and coerces a value to another type.
 
+use super::context::CompileContext;
 use super::scope::TypedExpr;
 use crate::notice::{Code, Notice};
 use crate::sql::Error;
@@ -138,7 +139,12 @@ pub(super) fn exact_literal_type(decimal: Decimal, is_integer: bool) -> Type {
 }
 
 /// Coerces two values to a common type for comparison.
-pub(super) fn coerce_pair(left: TypedExpr, right: TypedExpr, at: Location) -> Result<(Expr, Expr, Type), Error> {
+pub(super) fn coerce_pair(
+    left: TypedExpr,
+    right: TypedExpr,
+    at: Location,
+    context: &CompileContext,
+) -> Result<(Expr, Expr, Type), Error> {
     let common = common_type(&left.data_type, &right.data_type)
         .or_else(|| common_type_with_string(&left, &right.data_type))
         .or_else(|| common_type_with_string(&right, &left.data_type));
@@ -149,16 +155,21 @@ pub(super) fn coerce_pair(left: TypedExpr, right: TypedExpr, at: Location) -> Re
             format!("{} and {} can't be compared", left.data_type, right.data_type),
         ));
     };
-    Ok((coerce_lenient(left, &common, at)?, coerce_lenient(right, &common, at)?, common))
+    Ok((coerce_lenient(left, &common, at, context)?, coerce_lenient(right, &common, at, context)?, common))
 }
 
 /// Like [`coerce`], but also parses a string as a number or a time. A string that does not parse
 /// becomes null.
-pub(super) fn coerce_lenient(typed: TypedExpr, to: &Type, at: Location) -> Result<Expr, Error> {
+pub(super) fn coerce_lenient(
+    typed: TypedExpr,
+    to: &Type,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Expr, Error> {
     if typed.data_type == Type::String && *to != Type::String && string_literal(&typed).is_none() {
         return Ok(unchecked_cast(typed, to, true));
     }
-    coerce(typed, to, at)
+    coerce(typed, to, at, context)
 }
 
 /// Whether one type converts implicitly to another. Precision can be lost only when integers become
@@ -182,8 +193,8 @@ fn can_coerce(from: &Type, to: &Type) -> bool {
 }
 
 /// Coerces a value to a compatible type. A string literal is parsed as that type.
-pub(super) fn coerce(typed: TypedExpr, to: &Type, at: Location) -> Result<Expr, Error> {
-    super::parameters::infer_as(&typed.expr, to);
+pub(super) fn coerce(typed: TypedExpr, to: &Type, at: Location, context: &CompileContext) -> Result<Expr, Error> {
+    super::parameters::infer_as(&typed.expr, to, context);
     match (&typed.data_type, to, &typed.expr) {
         (from, to, _) if from == to => Ok(typed.expr),
         (Type::Null, ..) | (Type::Integer, Type::BigInt, _) => Ok(typed.expr),
@@ -205,7 +216,7 @@ pub(super) fn coerce(typed: TypedExpr, to: &Type, at: Location) -> Result<Expr, 
         (from, to, Expr::Literal(value)) if *from == Type::String || can_coerce(from, to) => {
             let converted = cast(value, from, to).map_err(|error| Error::evaluating(at, error))?;
             if let Value::String(text) = value {
-                super::time::note_dropped_digits(text, to);
+                super::time::note_dropped_digits(text, to, context);
             }
             if converted.is_null() && !value.is_null() {
                 return Err(Error::of(
@@ -223,10 +234,15 @@ pub(super) fn coerce(typed: TypedExpr, to: &Type, at: Location) -> Result<Expr, 
 
 /// Like [`coerce`], but also turns a BIGINT into an INTEGER, which fails if it does not fit. Some
 /// expressions, such as `SUM` and `MOD` of integers, are an INTEGER in Flink and a BIGINT here.
-pub(super) fn coerce_narrowing(typed: TypedExpr, to: &Type, at: Location) -> Result<Expr, Error> {
-    let narrow = narrowed(&typed.data_type, to);
+pub(super) fn coerce_narrowing(
+    typed: TypedExpr,
+    to: &Type,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Expr, Error> {
+    let narrow = narrowed(&typed.data_type, to, context);
     if narrow == typed.data_type || !can_coerce(&narrow, to) {
-        return coerce(typed, to, at);
+        return coerce(typed, to, at, context);
     }
     let expr = match &typed.expr {
         Expr::Literal(value) => {
@@ -234,29 +250,29 @@ pub(super) fn coerce_narrowing(typed: TypedExpr, to: &Type, at: Location) -> Res
         }
         _ => unchecked_cast(typed, &narrow, false),
     };
-    coerce(TypedExpr::new(expr, narrow), to, at)
+    coerce(TypedExpr::new(expr, narrow), to, at, context)
 }
 
 /// `from`, with an INTEGER for each BIGINT where `to` has one, and likewise with milliseconds for
 /// microseconds, which gets a notice.
-fn narrowed(from: &Type, to: &Type) -> Type {
+fn narrowed(from: &Type, to: &Type, context: &CompileContext) -> Type {
     match (from, to) {
         (Type::BigInt, Type::Integer) => Type::Integer,
         _ if from.is_micros() && from.in_millis() == *to => {
-            super::notices::add(Notice::warning(
+            context.note(Notice::warning(
                 Code::InexactValue,
                 format!("a {to} column has milliseconds, so it drops the microseconds of a {from}."),
             ));
             to.clone()
         }
-        (Type::Array(from), Type::Array(to)) => Type::Array(narrowed(from, to).into()),
+        (Type::Array(from), Type::Array(to)) => Type::Array(narrowed(from, to, context).into()),
         (Type::Map(key, from), Type::Map(to_key, to)) => {
-            Type::Map(narrowed(key, to_key).into(), narrowed(from, to).into())
+            Type::Map(narrowed(key, to_key, context).into(), narrowed(from, to, context).into())
         }
         (Type::Struct(from), Type::Struct(to)) => {
             let field = |(name, from): &(String, Type)| {
                 let target = to.iter().find(|(to_name, _)| to_name == name);
-                (name.clone(), target.map_or_else(|| from.clone(), |(_, to)| narrowed(from, to)))
+                (name.clone(), target.map_or_else(|| from.clone(), |(_, to)| narrowed(from, to, context)))
             };
             Type::Struct(from.iter().map(field).collect())
         }
@@ -294,7 +310,11 @@ pub(super) fn cast_with(
 
 /// Coerces values to a common type. A literal that has no common type with the preceding values is
 /// converted to their type, if one of the two is a string.
-pub(super) fn unify(values: Vec<TypedExpr>, at: Location) -> Result<(Vec<Expr>, Type), Error> {
+pub(super) fn unify(
+    values: Vec<TypedExpr>,
+    at: Location,
+    context: &CompileContext,
+) -> Result<(Vec<Expr>, Type), Error> {
     let mut common = Type::Null;
     for value in &values {
         let is_literal = matches!(value.expr, Expr::Literal(_));
@@ -317,7 +337,7 @@ pub(super) fn unify(values: Vec<TypedExpr>, at: Location) -> Result<(Vec<Expr>, 
         Expr::Literal(literal) if common == Type::String && value.data_type != Type::Null => {
             Ok(Expr::Literal(Value::string(&CastRules::Ksql.text(literal, &value.data_type))))
         }
-        _ => coerce(value, &common, at),
+        _ => coerce(value, &common, at, context),
     };
     Ok((values.into_iter().map(convert).collect::<Result<_, _>>()?, common))
 }

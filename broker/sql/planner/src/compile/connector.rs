@@ -8,6 +8,7 @@ use leat_values::logical::LogicalType;
 use serde::{Deserialize, Serialize};
 use sqlparser::tokenizer::Location;
 
+use super::context::CompileContext;
 use super::insert::resolve_source;
 use super::schemas::is_flink_format_option;
 use super::source::Options;
@@ -192,7 +193,12 @@ impl ConnectorDefinition {
 }
 
 /// Refuses a connector in `CREATE ... AS`, and adds a notice if a query reads a sink.
-pub(super) fn check_query(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<(), Error> {
+pub(super) fn check_query(
+    kind: &StatementKind,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<(), Error> {
     let query = match kind {
         // Earlier releases ignored the option.
         StatementKind::CreateAs(create)
@@ -208,7 +214,7 @@ pub(super) fn check_query(kind: &StatementKind, catalog: &Catalog, session: &Ses
         let Some(sink) = table.connector_kind().filter(|kind| !kind.is_source()) else { continue };
         let source = ALL.iter().find(|it| it.is_source() && it.system == sink.system);
         let remedy = source.map_or_else(String::new, |it| format!(" Use 'connector' = {}.", it.usage()));
-        super::notices::add(Notice::warning(
+        context.note(Notice::warning(
             Code::Semantics,
             format!(
                 "{} is a sink, so this reads the rows that were inserted in Leat, not those in the other system.{remedy}",

@@ -1,7 +1,7 @@
 //! `NOT NULL`, and the values that a logical type such as `SMALLINT` allows.
 
 use super::catalog::Definition;
-use super::notices;
+use super::context::CompileContext;
 use super::session::DialectRules;
 use crate::notice::{Code, Notice};
 use crate::sql::{Define, Error};
@@ -38,7 +38,12 @@ impl Constraint {
 }
 
 /// The constraints of a declaration. Warns if its dialect does not enforce them.
-pub(super) fn declared(define: &Define, definition: &Definition, rules: DialectRules) -> Vec<Constraint> {
+pub(super) fn declared(
+    define: &Define,
+    definition: &Definition,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Vec<Constraint> {
     let (mut constraints, is_enforced) = (Vec::new(), rules.enforces_constraints);
     for (column, declaration) in define.columns.iter().enumerate() {
         let name = &declaration.data_type;
@@ -47,10 +52,11 @@ pub(super) fn declared(define: &Define, definition: &Definition, rules: DialectR
         if rules.has_postgres_types && (name.logical_type.contains(&is_narrow) || name.length.is_some()) {
             super::postgresql::note(
                 "a declared column computes as INTEGER if it is SMALLINT, as DOUBLE PRECISION if it is REAL, and as TEXT of any length if it is CHAR(n) or VARCHAR(n)",
+                context,
             );
         }
         if name.is_serial {
-            super::postgresql::note("a SERIAL column generates no numbers: each INSERT must give it a value");
+            super::postgresql::note("a SERIAL column generates no numbers: each INSERT must give it a value", context);
         }
         constraints.extend(declaration.is_not_null.then_some(Constraint { column, is_not_null: true, is_enforced }));
         constraints.extend(name.logical_type.is_checked().then_some(Constraint {
@@ -64,7 +70,7 @@ pub(super) fn declared(define: &Define, definition: &Definition, rules: DialectR
     let mut names: Vec<&str> = unchecked.map(|it| define.columns[it.column].name.text.as_str()).collect();
     if !is_enforced && !names.is_empty() {
         names.dedup();
-        notices::add(Notice::warning(
+        context.note(Notice::warning(
             Code::NoEffect,
             format!("the constraints of '{}' are not enforced. {REMEDY}", names.join("', '")),
         ));
@@ -94,12 +100,17 @@ impl Definition {
     }
 
     /// Checks the rows of `INSERT INTO ... VALUES`.
-    pub(super) fn check_rows(&self, rows: &[(Vec<Value>, Option<i64>)], at: Location) -> Result<(), Error> {
+    pub(super) fn check_rows(
+        &self,
+        rows: &[(Vec<Value>, Option<i64>)],
+        at: Location,
+        context: &CompileContext,
+    ) -> Result<(), Error> {
         for constraint in &self.constraints {
             let check = constraint.check(Expr::Column(constraint.column), self);
             match rows.iter().find_map(|(row, _)| check.eval(row).err()) {
                 Some(error) if constraint.is_enforced => return Err(Error::evaluating(at, error)),
-                Some(error) => notices::add(Notice::warning(Code::NoEffect, format!("{error}. {REMEDY}"))),
+                Some(error) => context.note(Notice::warning(Code::NoEffect, format!("{error}. {REMEDY}"))),
                 None => {}
             }
         }

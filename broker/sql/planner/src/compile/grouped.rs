@@ -4,6 +4,7 @@
 use super::ResultColumn;
 use super::aggregate::{GroupResolver, GroupingSets, is_set_list};
 use super::catalog::Definition;
+use super::context::CompileContext;
 use super::dependent_keys::add_dependent_keys;
 use super::fields::ResultFields;
 use super::query::{Item, ItemValue};
@@ -116,7 +117,7 @@ pub(super) fn compile_aggregate(
     if !is_plainly_grouped(query) {
         scope.rules.corrections.require_extended_syntax("this aggregation without GROUP BY", query.at)?;
     }
-    let (window, grace_ms, retention_ms) = window(query, scope.rules)?;
+    let (window, grace_ms, retention_ms) = window(query, scope.rules, &scope.context)?;
     let windowed = window != Window::None;
     let (mut keys, sets) = keys(query, windowed, scope, items, session)?;
     if scope.rules.is_strict && sets.is_none() {
@@ -148,9 +149,10 @@ pub(super) fn compile_aggregate(
             }
             ItemValue::Expr(expr) => compile_expr(expr, &mut resolver)?,
             ItemValue::Column(_, value) => match resolver.keys.iter().position(|key| key.expr == value.expr) {
-                Some(key) => {
-                    TypedExpr::new(super::postgresql::retyped(&value.expr, Expr::Column(key)), value.data_type.clone())
-                }
+                Some(key) => TypedExpr::new(
+                    super::postgresql::retyped(&value.expr, Expr::Column(key), &scope.context),
+                    value.data_type.clone(),
+                ),
                 None => {
                     let column = &item.name;
                     return Err(Error::of(
@@ -210,7 +212,7 @@ fn key_fields(keys: &[Field], resolver: &GroupResolver<'_>, session: &Session) -
         .map(|(index, field)| Field {
             name: field.name.clone(),
             data_type: field.data_type.clone(),
-            expr: super::postgresql::retyped(&field.expr, Expr::Column(index)),
+            expr: super::postgresql::retyped(&field.expr, Expr::Column(index), &resolver.scope.context),
         })
         .collect();
     for name in ["window_start", "window_end"] {
@@ -229,6 +231,7 @@ fn keys(
     items: &[Item<'_>],
     session: &Session,
 ) -> Result<(Vec<Field>, Option<GroupingSets>), Error> {
+    let context = &scope.context;
     let ast::GroupByExpr::Expressions(group_by_exprs, _) = &query.select.group_by else {
         return Err(Error::unsupported(query.at, "GROUP BY ALL is not supported"));
     };
@@ -243,7 +246,7 @@ fn keys(
         scope.rules.corrections.require_extended_syntax("ROLLUP, CUBE or GROUPING SETS", location_of(expr))?;
     }
     let (columns, sets) = match group_by_exprs.iter().any(is_set_list) {
-        true => GroupingSets::expand(group_by_exprs).map(|(columns, sets)| (columns, Some(sets)))?,
+        true => GroupingSets::expand(group_by_exprs, context).map(|(columns, sets)| (columns, Some(sets)))?,
         false => (columns.collect(), None),
     };
     let mut key_indexes = vec![None; columns.len()];
@@ -336,7 +339,11 @@ pub(super) fn has_too_many_windows(window: &Window) -> bool {
 }
 
 /// The windows of a clause under some rules.
-pub(super) fn window_shape(clause: &WindowClause, rules: DialectRules) -> Result<Window, Error> {
+pub(super) fn window_shape(
+    clause: &WindowClause,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Result<Window, Error> {
     let shape = match &clause.named_shapes {
         Some(shapes) if rules.corrections.reads_window_argument_names => shapes.by_name.clone()?,
         Some(shapes) => shapes.by_position.clone()?,
@@ -345,7 +352,7 @@ pub(super) fn window_shape(clause: &WindowClause, rules: DialectRules) -> Result
     if let Window::Hopping { advance_ms: length_ms, offset_ms: 0, .. }
     | Window::Cumulate { size_ms: length_ms, offset_ms: 0, .. } = &shape
     {
-        super::time::note_utc_periods(*length_ms, rules);
+        super::time::note_utc_periods(*length_ms, rules, context);
     }
     match shape {
         // A one-hour window stays one hour long when daylight saving time ends, so the repeated
@@ -362,9 +369,9 @@ pub(super) fn window_shape(clause: &WindowClause, rules: DialectRules) -> Result
 }
 
 /// Returns the window, its grace period, and its retention if results expire.
-fn window(query: &Query, rules: DialectRules) -> Result<(Window, i64, Option<i64>), Error> {
+fn window(query: &Query, rules: DialectRules, context: &CompileContext) -> Result<(Window, i64, Option<i64>), Error> {
     let Some(clause) = &query.window else { return Ok((Window::None, 0, None)) };
-    let window = window_shape(clause, rules)?;
+    let window = window_shape(clause, rules, context)?;
     let size_ms = window_size_ms(&window, rules);
     let is_final = query.emit.is_some_and(|(emit, _)| emit == Emit::Final);
     let default_grace_ms = match (rules.has_default_grace, rules.corrections.has_window_retention) {
@@ -441,7 +448,7 @@ fn emit(
 pub(super) fn check_descriptor(query: &Query, definition: &Definition, scope: &Scope) -> Result<(), Error> {
     let is_session = query.window.as_ref().is_some_and(|it| matches!(it.shape, leat_plan::Window::Session { .. }));
     if is_session && definition.micros_event_time().is_some() {
-        super::time::note_session_precision();
+        super::time::note_session_precision(&scope.context);
     }
     let Some(WindowClause { descriptor: Some(descriptor), qualifier, .. }) = &query.window else { return Ok(()) };
     if let Some(qualifier) = qualifier.as_ref().filter(|qualifier| !scope.is_qualifier(qualifier)) {

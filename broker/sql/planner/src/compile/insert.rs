@@ -2,6 +2,7 @@
 
 use super::catalog::{Catalog, Definition, DefinitionColumn};
 use super::coerce::cast_with;
+use super::context::CompileContext;
 use super::postgresql::Assignment;
 use super::schemas::Part;
 use super::scope::Scope;
@@ -58,6 +59,7 @@ pub(super) fn values(
     rows: &[Vec<ast::Expr>],
     catalog: &Catalog,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<Action, Error> {
     let definition = resolve_target(target, catalog)?;
     let rules = session.rules(definition.dialect);
@@ -99,10 +101,10 @@ pub(super) fn values(
         let mut values = vec![Value::Null; definition.columns.len()];
         let mut timestamp = None;
         for ((expr, column), assignment) in row.iter().zip(&column_indexes).zip(&assignments) {
-            let assigned = assignment.as_ref().map(|it| it.apply(expr, rules)).transpose()?;
+            let assigned = assignment.as_ref().map(|it| it.apply(expr, rules, context)).transpose()?;
             let expr = assigned.as_ref().unwrap_or(expr);
             let data_type = column.map_or(&Type::BigInt, |at| &definition.columns[at].data_type);
-            let value = eval_constant(expr, data_type, rules)?;
+            let value = eval_constant(expr, data_type, rules, context)?;
             if let Some((_, Some(length))) = column.and_then(|at| definition.columns[at].pg_type)
                 && value.as_str().is_some_and(|text| text.trim_end_matches(' ').chars().count() as i64 > length)
             {
@@ -123,7 +125,7 @@ pub(super) fn values(
                 None => timestamp = value.as_int(),
             }
         }
-        if super::parameters::has_binding(&Binding::Unbound) {
+        if super::parameters::has_binding(&Binding::Unbound, context) {
             continue;
         }
         if let Some(bound) = super::windowed_source::missing_bound(definition, &values) {
@@ -132,7 +134,7 @@ pub(super) fn values(
         }
         records.push((values, timestamp));
     }
-    definition.check_rows(&records, target.at)?;
+    definition.check_rows(&records, target.at, context)?;
     let mut records = Box::new(NewRecords { target: definition.clone(), rows: records });
     session.apply_schema_ids(&mut records.target.schemas);
     Ok(Action::InsertValues { topic: definition.topic.clone(), partitions: definition.partitions, records })
@@ -162,9 +164,14 @@ pub(super) fn resolve_columns(names: &[Identifier], definition: &Definition) -> 
 }
 
 /// Evaluates a constant expression and converts the result to `target_type`.
-pub(super) fn eval_constant(expr: &ast::Expr, target_type: &Type, rules: DialectRules) -> Result<Value, Error> {
+pub(super) fn eval_constant(
+    expr: &ast::Expr,
+    target_type: &Type,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Result<Value, Error> {
     let at = location_of(expr);
-    let mut typed = compile_expr(expr, &mut RowResolver(&Scope::empty(rules)))?;
+    let mut typed = compile_expr(expr, &mut RowResolver(&Scope::empty(rules, context)))?;
     if typed.data_type == Type::Double {
         // A `real` is stored with its own digits.
         typed.expr = super::postgresql::displayed(typed.expr);
@@ -181,11 +188,11 @@ pub(super) fn eval_constant(expr: &ast::Expr, target_type: &Type, rules: Dialect
             .map_or(Ok(Value::Null), |text| from_json(text, target_type, rules.decoding).ok_or_else(invalid));
     }
     let original_text = format_value(&original, &typed.data_type);
-    let expr = match super::strict::coerce(typed.clone(), target_type, rules, at) {
+    let expr = match super::strict::coerce(typed.clone(), target_type, rules, at, context) {
         Ok(expr) => expr,
         Err(_)
             if typed.data_type != typed.data_type.in_millis()
-                && let Ok(expr) = super::coerce::coerce_narrowing(typed.clone(), target_type, at) =>
+                && let Ok(expr) = super::coerce::coerce_narrowing(typed.clone(), target_type, at, context) =>
         {
             expr
         }

@@ -3,6 +3,7 @@
 use super::ResultColumn;
 use super::catalog::{Definition, DefinitionColumn, Dialect, SourceKind};
 use super::coerce::coerce;
+use super::context::CompileContext;
 use super::scope::TypedExpr;
 use super::session::Session;
 use crate::sql::{Error, Identifier, Query};
@@ -44,7 +45,9 @@ pub(super) fn match_target(
     output: &mut Output,
     query: &Query,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<(), Error> {
+    let coerce = |value, to: &Type, at| coerce(value, to, at, context);
     if names.is_empty() && !session.rules(target.dialect).inserts_by_position {
         match_by_name((key, value), target, query, &coerce)?;
     } else {

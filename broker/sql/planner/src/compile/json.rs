@@ -58,7 +58,7 @@ pub(super) fn call(
         // it, so that it is not quoted as a string.
         values.push(if is_json_constructor(value) { TypedExpr::new(typed.expr, Type::Null) } else { typed });
     }
-    super::call::function(name, resolver.rules(), values, at).map(Some)
+    super::call::function(name, resolver.rules(), values, at, &resolver.context()).map(Some)
 }
 
 /// Compiles `JSON_VALUE` and related functions with clauses, which `sql/json.rs` has turned into
@@ -69,6 +69,7 @@ fn path_call(
     at: Location,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let (mut values, mut clauses) = (Vec::new(), Vec::new());
     for argument in &list.args {
         match argument {
@@ -80,7 +81,9 @@ fn path_call(
     let clause = |clause_name: &str| clauses.iter().find(|(name, _)| *name == clause_name).map(|(_, value)| *value);
     let rules = resolver.rules();
     let result_type = match clause("RETURNING") {
-        Some(operand) => rules.resolve_type(&parse_type_name(&super::typer::constant_string(operand, resolver)?, at)?),
+        Some(operand) => {
+            rules.resolve_type(&parse_type_name(&super::typer::constant_string(operand, resolver)?, at)?, context)
+        }
         None if name == "JSON_EXISTS" => Type::Boolean,
         None => Type::String,
     };
@@ -107,7 +110,7 @@ fn path_call(
     }
     let is_null = |operand: &Expr| Expr::IsNull(operand.clone().into());
     let null_input_case = (is_null(&json), Expr::Literal(Value::Null));
-    let path_call = super::call::function(name, rules, values, at)?;
+    let path_call = super::call::function(name, rules, values, at, context)?;
     if name == "JSON_EXISTS" {
         let exists_case = (path_call.expr, Expr::Literal(Value::Bool(true)));
         return Ok(TypedExpr::new(Expr::Case(vec![null_input_case, exists_case], on_missing.into()), result_type));

@@ -2,6 +2,7 @@
 
 use super::aggregate::is_aggregate;
 use super::coerce::{cast_to, coerce, common_type};
+use super::context::CompileContext;
 use super::logical::encoded::EncodedTime;
 use super::nested::stored_key;
 use super::scope::TypedExpr;
@@ -56,6 +57,7 @@ pub(super) fn call(
     at: Location,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let usage = match name {
         "TRANSFORM" => "TRANSFORM(array, x => ...) or TRANSFORM(map, (k, v) => ..., (k, v) => ...)",
         "FILTER" => "FILTER(array, x => ...) or FILTER(map, (k, v) => ...)",
@@ -120,7 +122,10 @@ pub(super) fn call(
         ("FILTER", [predicate], None, _) => {
             let (predicate_location, predicate) =
                 (location_of(predicate.body), compile_lambda_body(predicate, &element_types)?);
-            (LambdaOp::Filter(coerce(predicate, &Type::Boolean, predicate_location)?), collection.data_type.clone())
+            (
+                LambdaOp::Filter(coerce(predicate, &Type::Boolean, predicate_location, context)?),
+                collection.data_type.clone(),
+            )
         }
         ("REDUCE", [reducer], Some(state), _) => {
             let types = |state: &Type| [vec![state.clone()], element_types.clone()].concat();
@@ -136,8 +141,8 @@ pub(super) fn call(
             };
             (
                 LambdaOp::Reduce(
-                    coerce(state, &state_type, at)?,
-                    coerce(next_state, &state_type, location_of(reducer.body))?,
+                    coerce(state, &state_type, at, context)?,
+                    coerce(next_state, &state_type, location_of(reducer.body), context)?,
                 ),
                 state_type,
             )
@@ -203,6 +208,10 @@ impl Resolver for LambdaResolver<'_> {
         self.outer.rules()
     }
 
+    fn context(&self) -> CompileContext {
+        self.outer.context()
+    }
+
     fn compile_whole(&mut self, expr: &ast::Expr) -> Result<Option<TypedExpr>, Error> {
         if self.uses_parameter(&expr.to_string()) {
             return Ok(None);
@@ -232,7 +241,9 @@ impl Resolver for LambdaResolver<'_> {
                     )?,
                     _ => TypedExpr::new(Expr::Column(position), operand),
                 };
-                parts.try_fold(parameter, |operand, name| super::nested::field(operand, &name, self.rules()))
+                parts.try_fold(parameter, |operand, name| {
+                    super::nested::field(operand, &name, self.rules(), &self.context())
+                })
             }
             None => self.outer.resolve_name(expr).map(|operand| self.capture(operand)),
         }

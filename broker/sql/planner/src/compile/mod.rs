@@ -13,6 +13,7 @@ mod coerce;
 mod column_namer;
 mod connector;
 mod constraint;
+mod context;
 mod conventions;
 mod corrections;
 mod dependent_keys;
@@ -28,7 +29,6 @@ pub mod legacy;
 mod logical;
 mod named_window;
 mod nested;
-mod notices;
 mod number;
 mod operators_table;
 mod output;
@@ -39,6 +39,7 @@ mod postgresql;
 mod pull;
 mod quantifier;
 mod query;
+mod request;
 mod resolution;
 mod result_encoder;
 mod result_type;
@@ -50,7 +51,6 @@ mod session;
 mod similar;
 mod source;
 mod statement;
-mod statement_time;
 mod strict;
 pub mod system;
 mod temporal;
@@ -71,13 +71,14 @@ pub use catalog::{
 };
 pub use connector::{ConnectorDefinition, TABLE_OPTIONS};
 pub use constraint::Constraint;
+pub use context::StatementTime;
 pub use corrections::Corrections;
 pub use insert::{InsertError, NewRecords};
 pub use leat_plan::JOINED_SUFFIX;
 pub use legacy::{IncompatiblePlan, check_compatible, check_state_compatible, version_2};
 pub use logical::{RELEASED_TYPES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
 pub use operators_table::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, operator_rows};
-pub use parameters::infer_parameters;
+pub use request::{Request, compile_request};
 pub use resolution::{Resolution, ResolutionError};
 pub use result_encoder::ResultEncoder;
 pub use result_type::ResultType;
@@ -92,15 +93,14 @@ pub use session::{
     AllowedValues, DIALECT_SETTING, DialectRules, JOIN_ORDER_SETTING, MATERIALIZED_SETTING, QUERY_SETTINGS, SETTINGS,
     Session, TYPE_PREFIX, ZONE_SETTING, is_secret_setting, types_of,
 };
-pub use statement::{compile, compile_until_end};
-pub use statement_time::with_current_time;
+pub use statement::compile;
 pub use system::{ClientInfo, CursorInfo, ParameterChange, StatementInfo};
 pub use user_function::{FUNCTION_PREFIX, FunctionAction, UserFunction, UserFunctions};
 pub use view::View;
 
 use crate::notice::Notice;
 use crate::sql::{Assert, ConnectorStatement, ObjectKind, Print, Show};
-use leat_plan::graph::{FatalRows, Graph, SortKey};
+use leat_plan::graph::{FatalRows, Graph, Node, NodeKind, SortKey};
 use leat_plan::{Field, PhysicalPlan, Plan, TimestampFormat};
 use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;
@@ -320,6 +320,16 @@ pub struct GraphQuery {
     pub is_analyzed: bool,
     /// Which dropped rows fail the query.
     pub fatal_rows: FatalRows,
+}
+
+impl GraphQuery {
+    /// Whether the query ends by itself. The table of a join does not keep it running.
+    pub fn ends(&self) -> bool {
+        let is_endless = |(id, node): (usize, &Node)| matches!(&node.kind, NodeKind::Scan(scan) if !scan.source.bounded && !self.graph.feeds_table(id));
+        self.is_bounded
+            || (self.graph.sources().any(|source| source.bounded)
+                && !self.graph.nodes.iter().enumerate().any(is_endless))
+    }
 }
 
 /// A record that `INSERT INTO ... VALUES` writes.

@@ -1,6 +1,7 @@
 //! Composite values: their constructors, and access to their fields and elements.
 
 use super::coerce::{cast_to, coerce, precision_and_scale, unify};
+use super::context::CompileContext;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
 use super::typer::{Resolver, compile_expr, location_of};
@@ -144,6 +145,7 @@ fn string_literal(expr: &ast::Expr, usage: &str) -> Result<String, Error> {
 }
 
 fn map(arguments: &[Argument<'_>], at: Location, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let invalid = |message: &str| Error::at(at, message).expected("MAP('key' := value), or MAP['key', value]");
     let pairs: Option<Vec<_>> = match arguments.first() {
         None => return Err(invalid("a MAP needs an entry")),
@@ -164,12 +166,12 @@ fn map(arguments: &[Argument<'_>], at: Location, resolver: &mut dyn Resolver) ->
         keys.push(compile_expr(key, resolver)?);
         values.push(compile_expr(value, resolver)?);
     }
-    let (keys, key_type) = unify(keys, at).map_err(|_| invalid("the keys of a MAP are of different types"))?;
+    let (keys, key_type) = unify(keys, at, context).map_err(|_| invalid("the keys of a MAP are of different types"))?;
     if matches!(key_type, Type::Array(_) | Type::Map(..) | Type::Struct(_) | Type::Bytes) {
         return Err(invalid(&format!("a {key_type} can't be the key of a MAP")));
     }
     let key_type = if key_type == Type::Null { Type::String } else { key_type };
-    let (values, value_type) = unify(values, at)?;
+    let (values, value_type) = unify(values, at, context)?;
     let keys =
         keys.into_iter().skip(placeholder_count).map(|key| stored_key(TypedExpr::new(key, key_type.clone()), at));
     let mut entries = Vec::new();
@@ -190,6 +192,7 @@ pub(super) fn compile_arrow(
     right: &ast::Expr,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let left = compile_expr(left, resolver)?;
     if left.data_type == Type::String && super::postgresql::json::is_document(&left, resolver) {
         let (op, key) = (BinaryOperator::Custom("->".to_owned()), compile_expr(right, resolver)?);
@@ -198,10 +201,10 @@ pub(super) fn compile_arrow(
         }
     }
     match right {
-        ast::Expr::Identifier(ident) => field(left, &to_identifier(ident), resolver.rules()),
+        ast::Expr::Identifier(ident) => field(left, &to_identifier(ident), resolver.rules(), context),
         ast::Expr::CompoundFieldAccess { root, access_chain } => match root.as_ref() {
             ast::Expr::Identifier(ident) => {
-                let root = field(left, &to_identifier(ident), resolver.rules())?;
+                let root = field(left, &to_identifier(ident), resolver.rules(), context)?;
                 chain(root, access_chain, location_of(right), resolver)
             }
             _ => Err(Error::at(location_of(right), "this is not a field").expected("a field's name")),
@@ -233,12 +236,17 @@ pub(super) fn fields(operand: &TypedExpr, at: Location) -> Result<Vec<(String, T
 }
 
 /// Compiles access to a field of a struct, or to an entry of a map.
-pub(super) fn field(operand: TypedExpr, name: &Identifier, rules: DialectRules) -> Result<TypedExpr, Error> {
+pub(super) fn field(
+    operand: TypedExpr,
+    name: &Identifier,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Result<TypedExpr, Error> {
     // Release 0.3.0 loaded the maps of a Parquet file as structs.
     if let Type::Map(_, value) = &operand.data_type
         && rules.is_strict
     {
-        super::notices::add(Notice::new(
+        context.note(Notice::new(
             Code::Semantics,
             format!("'{}' is read as a key of a map, so its case must match.", name.text),
         ));
@@ -297,7 +305,9 @@ pub(super) fn chain(
     let mut operand = root;
     for access in chain {
         operand = match access {
-            AccessExpr::Dot(ast::Expr::Identifier(ident)) => field(operand, &to_identifier(ident), resolver.rules())?,
+            AccessExpr::Dot(ast::Expr::Identifier(ident)) => {
+                field(operand, &to_identifier(ident), resolver.rules(), &resolver.context())?
+            }
             AccessExpr::Subscript(subscript)
                 if resolver.rules().has_postgres_types && matches!(operand.data_type, Type::Array(_)) =>
             {
@@ -316,17 +326,18 @@ fn element(
     at: Location,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let key = compile_expr(index, resolver)?;
     match operand.data_type {
         Type::Array(element) => {
-            let key = coerce(key, &Type::BigInt, location_of(index))?;
+            let key = coerce(key, &Type::BigInt, location_of(index), context)?;
             Ok(TypedExpr::new(Expr::Element(operand.expr.into(), key.into()), *element))
         }
         Type::Map(key_type, value) => {
             let key = match precision_and_scale(&key.data_type) {
                 // A map decoded from JSON can have numbers as string keys.
                 Some(_) if *key_type == Type::String => key,
-                _ => TypedExpr::new(coerce(key, &key_type, location_of(index))?, *key_type),
+                _ => TypedExpr::new(coerce(key, &key_type, location_of(index), context)?, *key_type),
             };
             let key = stored_key(key, location_of(index))?;
             Ok(TypedExpr::new(Expr::Entry(operand.expr.into(), key.into()), *value))

@@ -1,6 +1,7 @@
 //! Literals and arithmetic, with the result types of each dialect.
 
 use super::coerce::{exact_literal_type, precision_and_scale, unpadded};
+use super::context::CompileContext;
 use super::postgresql;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
@@ -13,7 +14,11 @@ use leat_values::value::{Type, Value};
 use sqlparser::ast;
 use sqlparser::tokenizer::Location;
 
-pub(super) fn literal(value: &ast::ValueWithSpan, rules: DialectRules) -> Result<TypedExpr, Error> {
+pub(super) fn literal(
+    value: &ast::ValueWithSpan,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Result<TypedExpr, Error> {
     let (value, data_type) = match &value.value {
         ast::Value::Number(text, _) => match (text.parse::<i64>(), text.parse::<f64>()) {
             (Ok(int), _) if i32::try_from(int).is_ok() => (Value::Int(int), Type::Integer),
@@ -53,7 +58,7 @@ pub(super) fn literal(value: &ast::ValueWithSpan, rules: DialectRules) -> Result
             }
         }
         ast::Value::Boolean(bool) => (Value::Bool(*bool), Type::Boolean),
-        ast::Value::Placeholder(name) => return super::parameters::compile(name, value.span.start),
+        ast::Value::Placeholder(name) => return super::parameters::compile(name, value.span.start, context),
         ast::Value::Null => (Value::Null, Type::Null),
         other => return Err(Error::at(value.span.start, format!("unsupported literal '{other}'"))),
     };
@@ -61,14 +66,18 @@ pub(super) fn literal(value: &ast::ValueWithSpan, rules: DialectRules) -> Result
 }
 
 /// Compiles a typed literal such as `TIMESTAMP '2026-01-31 12:00:00'`.
-pub(super) fn typed_string(literal: &ast::TypedString, rules: DialectRules) -> Result<TypedExpr, Error> {
+pub(super) fn typed_string(
+    literal: &ast::TypedString,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Result<TypedExpr, Error> {
     let at = literal.value.span.start;
     let type_name = parse_type_name(&literal.data_type.to_string(), at)?;
-    if let Some(time) = super::time::typed_literal(literal, &type_name.data_type, rules)? {
+    if let Some(time) = super::time::typed_literal(literal, &type_name.data_type, rules, context)? {
         return Ok(super::logical::cast(time, &type_name, false, rules));
     }
     let value = literal.value.value.clone().into_string().unwrap_or_default();
-    let data_type = super::strict::cast_target(&super::call::value(&value), &type_name, rules);
+    let data_type = super::strict::cast_target(&super::call::value(&value), &type_name, rules, context);
     let value =
         cast(&Value::string(&value), &Type::String, &data_type).map_err(|error| Error::evaluating(at, error))?;
     Ok(super::logical::cast(TypedExpr::new(Expr::Literal(value), data_type), &type_name, false, rules))
@@ -147,9 +156,10 @@ pub(super) fn arithmetic(
     right: TypedExpr,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     if postgresql::applies(rules, [&left, &right]) {
-        return postgresql::arithmetic(op, left, right, rules, at);
+        return postgresql::arithmetic(op, left, right, rules, at, context);
     }
     let is_additive = matches!(op, Operator::Add | Operator::Subtract);
     let is_standard_quotient = op == Operator::Divide && rules.quotient_is_double;
@@ -157,7 +167,7 @@ pub(super) fn arithmetic(
         (Type::Timestamp, Type::Interval) if is_additive => Type::Timestamp,
         // A sum has the logical type of its left operand.
         (Type::Interval, Type::Timestamp) if op == Operator::Add && rules.corrections.has_logical_types => {
-            return arithmetic(op, right, left, rules, at);
+            return arithmetic(op, right, left, rules, at, context);
         }
         (Type::Interval, Type::Timestamp) if op == Operator::Add => Type::Timestamp,
         (Type::BigInt, Type::Interval) if is_additive => Type::BigInt,
@@ -173,7 +183,7 @@ pub(super) fn arithmetic(
         (Type::Integer | Type::BigInt, Type::Integer | Type::BigInt) => Type::BigInt,
         (Type::Double, Type::Double) => Type::Double,
         (Type::Double, exact) | (exact, Type::Double) if precision_and_scale(exact).is_some() => Type::Double,
-        (a, b) => match decimal_result_type(op, a, b, rules) {
+        (a, b) => match decimal_result_type(op, a, b, rules, context) {
             Some(data_type) => data_type,
             None => {
                 return Err(Error::of(
@@ -195,7 +205,7 @@ pub(super) fn arithmetic(
         || matches!(numeric, NumericType::Double | NumericType::CheckedDouble);
     let typed = TypedExpr::new(Expr::Arithmetic(op, numeric, left.expr.into(), right.expr.into()), data_type);
     // The operators of a chain are not compiled as expressions of their own.
-    super::conventions::check_overflow(&typed.expr, rules);
+    super::conventions::check_overflow(&typed.expr, rules, context);
     Ok(if rules.errors_are_null && can_fail { or_null(typed) } else { typed })
 }
 
@@ -218,7 +228,13 @@ fn result_digits(op: Operator, left: &Type, right: &Type) -> Option<(u8, u8)> {
 }
 
 /// The result type of an operation; `None` unless both operands are exact numbers.
-fn decimal_result_type(op: Operator, left: &Type, right: &Type, rules: DialectRules) -> Option<Type> {
+fn decimal_result_type(
+    op: Operator,
+    left: &Type,
+    right: &Type,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Option<Type> {
     let (precision, scale) = result_digits(op, left, right)?;
     let (precision, capped_scale) = cap_precision(precision, scale);
     if !rules.is_strict {
@@ -228,7 +244,7 @@ fn decimal_result_type(op: Operator, left: &Type, right: &Type, rules: DialectRu
     // A lack of integer digits is an error, but a rounded fraction would go unnoticed.
     let kept_scale = capped_scale.max(scale.min(WIDE_SCALE.max(max_scale)));
     if op == Operator::Multiply && kept_scale < scale {
-        super::notices::add(Notice::new(
+        context.note(Notice::new(
             Code::InexactValue,
             format!(
                 "A product of decimals is rounded from {scale} to {kept_scale} places: cast its factors to a smaller DECIMAL(p, s)."

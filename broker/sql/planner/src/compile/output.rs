@@ -1,6 +1,7 @@
 //! The output of a plan: its formats, and its definition for downstream readers.
 
 use super::catalog::{Definition, DefinitionColumn, Dialect, SourceKind};
+use super::context::CompileContext;
 use super::session::DialectRules;
 use leat_plan::{ColumnOrigin, Field, Format, KeySource, Output, RecordSchemas, Unwrapped};
 use leat_values::value::Type;
@@ -12,8 +13,9 @@ pub(super) fn output_of(
     windowed: bool,
     key_format: Format,
     rules: DialectRules,
+    context: &CompileContext,
 ) -> Output {
-    key.iter().chain(value).for_each(super::postgresql::note_stored);
+    key.iter().chain(value).for_each(|field| super::postgresql::note_stored(field, context));
     let value_format = match source.value_format {
         Format::Kafka
             if !rules.corrections.preserves_records || value.len() != 1 || !fits_kafka_format(&value[0].data_type) =>

@@ -4,6 +4,7 @@
 use super::ResultColumn;
 use super::aggregate::{aggregate_call, is_aggregate};
 use super::call::{arguments, integer_literal};
+use super::context::CompileContext;
 use super::fields::ResultFields;
 use super::insert::eval_constant;
 use super::named_window::{only_in_batch, window_spec};
@@ -255,9 +256,10 @@ impl OverResolver<'_> {
 
     /// Compiles `LAG(x[, n[, default]])`.
     fn lag(&mut self, call: &ast::Function, at: Location) -> Result<TypedExpr, Error> {
+        let context = &self.context();
         let invalid = || Error::at(at, "invalid arguments for LAG");
         let usage = "LAG(value[, rows[, default]]), where rows and default are constants";
-        let raw_arguments = arguments(call, at)?;
+        let raw_arguments = arguments(call, at, context)?;
         let (Some(first), true) = (raw_arguments.first(), raw_arguments.len() <= 3) else {
             return Err(invalid().expected(usage));
         };
@@ -273,8 +275,8 @@ impl OverResolver<'_> {
         };
         let default = raw_arguments
             .get(2)
-            .map_or(Ok(Value::Null), |default| eval_constant(default, &typed.data_type, self.scope.rules))?;
-        super::postgresql::note_widened(&typed.expr, "in a continuous LAG");
+            .map_or(Ok(Value::Null), |default| eval_constant(default, &typed.data_type, self.scope.rules, context))?;
+        super::postgresql::note_widened(&typed.expr, "in a continuous LAG", context);
         let lag = Lag { argument: typed.expr, offset, default };
         let existing = self.lags.iter().position(|other| *other == lag);
         let at = existing.unwrap_or_else(|| {
@@ -288,6 +290,10 @@ impl OverResolver<'_> {
 impl Resolver for OverResolver<'_> {
     fn rules(&self) -> DialectRules {
         self.scope.rules
+    }
+
+    fn context(&self) -> CompileContext {
+        self.scope.context.clone()
     }
 
     /// An expression without `OVER` becomes one value of the projection: the source stage evaluates
@@ -348,7 +354,7 @@ impl Resolver for OverResolver<'_> {
             name if is_aggregate(name) => {
                 let (aggregate, finalizer) = aggregate_call(self.scope, call, name, at)?;
                 let result = self.add_frame_call(bound, aggregate);
-                finalizer.apply(result, at)
+                finalizer.apply(result, at, &self.context())
             }
             name => Err(Error::unsupported(at, format!("{name} OVER is not supported"))
                 .expected("an aggregate, LAG or ROW_NUMBER, or a batch query")),

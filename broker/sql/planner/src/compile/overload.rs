@@ -1,6 +1,7 @@
 //! Matches the arguments of a call with the parameters of one overload, and converts them.
 
 use super::coerce::{cast_to, cast_with, common_type, unify};
+use super::context::CompileContext;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
 use super::{strict, time};
@@ -23,6 +24,7 @@ pub(super) fn apply_overload(
     mut arguments: Vec<TypedExpr>,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, OverloadError> {
     let max_arguments = if function.variadic { ARGUMENTS_MAX } else { function.parameters.len() };
     if arguments.len() < function.required || arguments.len() > max_arguments {
@@ -33,13 +35,13 @@ pub(super) fn apply_overload(
         |at: usize| matches!(function.parameter(at), Some(Parameter::Same | Parameter::SameArray | Parameter::SameMap));
     let mut unified_arguments: Vec<TypedExpr> =
         (0..arguments.len()).filter(|at| is_unified(*at)).map(|at| arguments[at].clone()).collect();
-    strict::align(&mut unified_arguments, rules);
-    let (unified_arguments, data_type) = unify(unified_arguments, at).map_err(to_mismatch)?;
+    strict::align(&mut unified_arguments, rules, context);
+    let (unified_arguments, data_type) = unify(unified_arguments, at, context).map_err(to_mismatch)?;
     let positions = (0..arguments.len()).filter(|at| is_unified(*at)).collect::<Vec<_>>();
     for (index, expr) in positions.into_iter().zip(unified_arguments) {
         arguments[index] = TypedExpr::new(expr, data_type.clone());
     }
-    let array_element_type = element(function, &arguments, rules);
+    let array_element_type = element(function, &arguments, rules, context);
     if rules.is_strict && function.parameter(1) == Some(Parameter::Element) {
         strict::convert_decimals(&mut arguments[0], &Type::Array(array_element_type.clone().into()));
     }
@@ -54,7 +56,7 @@ pub(super) fn apply_overload(
         } else {
             argument
         };
-        let value = strict::coerce(argument, &to, rules, at).map_err(to_mismatch)?;
+        let value = strict::coerce(argument, &to, rules, at, context).map_err(to_mismatch)?;
         values.push(strict::argument(function.name(), value, &to, rules));
         types.push(to);
     }
@@ -62,7 +64,7 @@ pub(super) fn apply_overload(
     if let Eval::Rewrite(to) = function.eval {
         return Ok(TypedExpr::new(to(values), result));
     }
-    time::check_patterns(function, &values, rules, at).map_err(OverloadError::InvalidValue)?;
+    time::check_patterns(function, &values, rules, at, context).map_err(OverloadError::InvalidValue)?;
     let values = with_pattern_classes(function, values, rules);
     let prepared = function.prepare(&values, &types, !rules.corrections.has_non_finite_doubles);
     let prepared = prepared.map_err(|error| OverloadError::InvalidValue(Error::evaluating(at, error)))?;
@@ -81,13 +83,13 @@ pub(super) fn apply_overload(
 
 /// The element type of the first argument, widened to fit an argument that is compared with the
 /// elements.
-fn element(function: &Function, arguments: &[TypedExpr], rules: DialectRules) -> Type {
+fn element(function: &Function, arguments: &[TypedExpr], rules: DialectRules, context: &CompileContext) -> Type {
     let Some(Type::Array(element)) = arguments.first().map(|first| &first.data_type) else {
         return arguments.get(1).map_or(Type::Null, |argument| argument.data_type.clone());
     };
     let compared_argument = arguments.get(1).filter(|_| function.parameter(1) == Some(Parameter::Element));
     compared_argument
-        .and_then(|compared_argument| strict::common_type(element, &compared_argument.data_type, rules))
+        .and_then(|compared_argument| strict::common_type(element, &compared_argument.data_type, rules, context))
         .unwrap_or_else(|| (**element).clone())
 }
 

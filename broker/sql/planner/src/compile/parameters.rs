@@ -1,9 +1,7 @@
 //! Compiles `$1`, and infers its type as PostgreSQL does: from its first conversion.
 //!
 //! A parameter without a type is a marked `NULL`. Conversions report the marks that they meet, and the
-//! statement is compiled again with those types. A statement is compiled on one thread.
-
-use std::cell::RefCell;
+//! statement is compiled again with those types.
 
 use leat_values::SqlState;
 use leat_values::expr::Expr;
@@ -13,6 +11,7 @@ use leat_values::value::{Type, Value};
 use sqlparser::ast;
 use sqlparser::tokenizer::Location;
 
+use super::context::CompileContext;
 use super::postgresql;
 use super::scope::TypedExpr;
 use crate::sql::{Binding, Error, Parameters, parameter_index};
@@ -20,12 +19,9 @@ use crate::sql::{Binding, Error, Parameters, parameter_index};
 /// How often a statement is compiled to infer its types, and then to find valid constants.
 const ATTEMPTS_MAX: usize = 24;
 
-thread_local! {
-    static STATE: RefCell<Option<State>> = const { RefCell::new(None) };
-}
-
-#[derive(Clone)]
-struct State {
+/// What is known about the parameters of a statement.
+#[derive(Debug, Default)]
+pub(super) struct State {
     types: Vec<Option<PgType>>,
     binding: Binding,
     /// For each unbound parameter, which [`example`] stands for it.
@@ -35,25 +31,8 @@ struct State {
 }
 
 impl State {
-    fn new(Parameters { types, binding, .. }: &Parameters) -> State {
+    pub(super) fn new(Parameters { types, binding, .. }: &Parameters) -> State {
         State { types: types.clone(), binding: binding.clone(), examples: vec![0; types.len()], untyped: Vec::new() }
-    }
-
-    fn run<T>(&mut self, compile: impl FnOnce() -> T) -> T {
-        /// Also after a panic, no later statement may see these values.
-        struct Reset;
-        impl Drop for Reset {
-            fn drop(&mut self) {
-                STATE.set(None);
-            }
-        }
-        let _reset = Reset;
-        STATE.set(Some(self.clone()));
-        let result = compile();
-        if let Some(state) = STATE.take() {
-            *self = state;
-        }
-        result
     }
 
     /// Changes the constant of the first parameter from the position of an error that has another.
@@ -83,29 +62,22 @@ fn example(pg_type: PgType, number: usize) -> Option<Value> {
     }
 }
 
-/// Runs `compile` with the parameters of its statement.
-pub(super) fn with<T>(parameters: &Parameters, compile: impl FnOnce() -> T) -> T {
-    match parameters.types.is_empty() || STATE.with_borrow(Option::is_some) {
-        true => compile(),
-        false => State::new(parameters).run(compile),
-    }
-}
-
-/// Compiles a statement until all its parameters have types. One whose context gives it none is `text`.
-///
-/// # Errors
-/// Returns the error of `compile`.
-pub fn infer_parameters<T>(
+/// Compiles a statement once, or, if it is only described, until all its parameters have types. One
+/// that is never converted is `text`.
+pub(super) fn infer_types<T>(
     parameters: &Parameters,
     compile: impl Fn() -> Result<T, Error>,
+    context: &CompileContext,
 ) -> Result<(T, Vec<PgType>), Error> {
-    if parameters.types.is_empty() || parameters.binding != Binding::Unbound {
+    if !has_binding(&Binding::Unbound, context) {
         return Ok((compile()?, parameters.types.iter().flatten().copied().collect()));
     }
-    let (mut state, mut first_error, mut attempts) = (State::new(parameters), None, 0);
+    *context.parameters() = State::new(parameters);
+    let (mut first_error, mut attempts) = (None, 0);
     loop {
         attempts += 1;
-        let result = state.run(&compile);
+        let result = compile();
+        let mut state = context.parameters();
         let mut untyped = std::mem::take(&mut state.untyped);
         if !untyped.is_empty() {
             if attempts >= ATTEMPTS_MAX {
@@ -128,14 +100,15 @@ pub fn infer_parameters<T>(
 }
 
 /// Whether the statement is compiled with this binding.
-pub(super) fn has_binding(binding: &Binding) -> bool {
-    STATE.with_borrow(|state| state.as_ref().is_some_and(|state| state.binding == *binding))
+pub(super) fn has_binding(binding: &Binding, context: &CompileContext) -> bool {
+    let state = context.parameters();
+    !state.types.is_empty() && state.binding == *binding
 }
 
 /// Compiles a placeholder.
-pub(super) fn compile(name: &str, at: Location) -> Result<TypedExpr, Error> {
-    let found = STATE.with_borrow_mut(|state| {
-        let (state, index) = state.as_mut().zip(parameter_index(name))?;
+pub(super) fn compile(name: &str, at: Location, context: &CompileContext) -> Result<TypedExpr, Error> {
+    let found = parameter_index(name).and_then(|index| {
+        let mut state = context.parameters();
         let Some(pg_type) = *state.types.get(index)? else {
             state.untyped.push(index);
             return Some((Expr::Field(Expr::Literal(Value::Null).into(), index), None));
@@ -164,42 +137,38 @@ pub(super) fn index_of(expr: &ast::Expr) -> Option<usize> {
 }
 
 /// The value of a parameter that is an interval with months, which is bound as text.
-pub(super) fn month_interval(expr: &ast::Expr) -> Option<Interval> {
+pub(super) fn month_interval(expr: &ast::Expr, context: &CompileContext) -> Option<Interval> {
     let index = index_of(expr)?;
-    STATE.with_borrow(|state| {
-        let state = state.as_ref().filter(|it| it.types.get(index) == Some(&Some(PgType::INTERVAL)))?;
-        let Binding::Values(values) = &state.binding else { return None };
-        Interval::parse(values.get(index)?.as_str()?)
-    })
+    let state = Some(context.parameters()).filter(|it| it.types.get(index) == Some(&Some(PgType::INTERVAL)))?;
+    let Binding::Values(values) = &state.binding else { return None };
+    Interval::parse(values.get(index)?.as_str()?)
 }
 
 /// If an expression consists of a parameter without a type, gives it this one.
-pub(super) fn declare(expr: &ast::Expr, pg_type: impl FnOnce() -> Option<PgType>) {
+pub(super) fn declare(expr: &ast::Expr, pg_type: impl FnOnce() -> Option<PgType>, context: &CompileContext) {
     if let Some(index) = index_of(expr) {
-        set_type(index, pg_type());
+        set_type(index, pg_type(), context);
     }
 }
 
 /// Like [`declare`], for a compiled expression.
-pub(super) fn infer(expr: &Expr, pg_type: impl FnOnce() -> Option<PgType>) {
+pub(super) fn infer(expr: &Expr, pg_type: impl FnOnce() -> Option<PgType>, context: &CompileContext) {
     if let Expr::Field(operand, index) = expr
         && **operand == Expr::Literal(Value::Null)
     {
-        set_type(*index, pg_type());
+        set_type(*index, pg_type(), context);
     }
 }
 
 /// Like [`infer`], where an expression is converted to the type of a plan.
-pub(super) fn infer_as(expr: &Expr, to: &Type) {
-    infer(expr, || (*to != Type::Null).then(|| PgType::of(&to.into())));
+pub(super) fn infer_as(expr: &Expr, to: &Type, context: &CompileContext) {
+    infer(expr, || (*to != Type::Null).then(|| PgType::of(&to.into())), context);
 }
 
-fn set_type(index: usize, pg_type: Option<PgType>) {
+fn set_type(index: usize, pg_type: Option<PgType>, context: &CompileContext) {
     // Only the compiler can resolve the name in a `regclass`.
     let pg_type = pg_type.map(|it| if it.name().starts_with("reg") { PgType::TEXT } else { it });
-    STATE.with_borrow_mut(|state| {
-        if let Some(known) = state.as_mut().and_then(|state| state.types.get_mut(index)) {
-            *known = known.or(pg_type);
-        }
-    });
+    if let Some(known) = context.parameters().types.get_mut(index) {
+        *known = known.or(pg_type);
+    }
 }

@@ -1,6 +1,7 @@
 //! Pull queries: a `SELECT` that reads a table's state.
 
 use super::catalog::{Catalog, Definition};
+use super::context::CompileContext;
 use super::logical::lineage::Lineage;
 use super::query::{ItemValue, check_supported, items, scope_of, source_of};
 use super::scope::{Scope, TypedExpr};
@@ -27,6 +28,10 @@ impl Resolver for TableResolver<'_> {
 
     fn rules(&self) -> DialectRules {
         self.1.rules
+    }
+
+    fn context(&self) -> CompileContext {
+        self.1.context.clone()
     }
 
     fn resolve_name(&mut self, expr: &ast::Expr) -> Result<TypedExpr, Error> {
@@ -60,13 +65,18 @@ impl Resolver for TableResolver<'_> {
 }
 
 /// Compiles a `SELECT` without `EMIT` over a table.
-pub(super) fn pull(query: &Query, catalog: &Catalog, session: &Session) -> Result<Action, Error> {
+pub(super) fn pull(
+    query: &Query,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<Action, Error> {
     check_supported(query)?;
     let table = source_of(query, catalog)?;
     if super::grouped::is_grouped(query) || query.window.is_some() || query.start.is_some() {
         return Err(Error::at(query.at, "a pull query cannot use GROUP BY, aggregates, a window or START FROM"));
     }
-    let mut scope = scope_of(query, table, session)?;
+    let mut scope = scope_of(query, table, session, context)?;
     super::aggregate::add_row_marker(query, &mut scope);
     let mut resolver = TableResolver(RowResolver(&scope), &scope);
     let filter = query.select.selection.as_ref().map(|filter| condition(filter, &mut resolver)).transpose()?;
@@ -82,7 +92,7 @@ pub(super) fn pull(query: &Query, catalog: &Catalog, session: &Session) -> Resul
             expr: typed.expr,
         };
         result_types.push(super::postgresql::result_type(&field, &lineage));
-        super::postgresql::note_interval(&field, scope.rules);
+        super::postgresql::note_interval(&field, scope.rules, context);
         field.expr = super::postgresql::displayed(super::time::displayed(field.expr, &field.data_type, scope.rules));
         columns.push(field);
     }
@@ -117,7 +127,12 @@ pub(super) fn pull(query: &Query, catalog: &Catalog, session: &Session) -> Resul
 
 /// The lookup for a valid query whose `ORDER BY` has no effect, because it fixes the whole key. Only
 /// PostgreSQL clients receive the rows of pull queries and of graphs in the same encoding.
-pub(super) fn without_order(query: &Query, catalog: &Catalog, session: &Session) -> Option<Box<Pull>> {
+pub(super) fn without_order(
+    query: &Query,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Option<Box<Pull>> {
     let cannot_fail = |order: &ast::OrderByExpr| {
         matches!(order.expr, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) | ast::Expr::Value(_))
     };
@@ -126,10 +141,10 @@ pub(super) fn without_order(query: &Query, catalog: &Catalog, session: &Session)
         return None;
     }
     let query = super::query::flatten(&Query { order_by: Vec::new(), ..query.clone() }).ok()?;
-    if query.select.selection.is_none() || !super::bind::is_pull_query(&query, catalog, session) {
+    if query.select.selection.is_none() || !super::bind::is_pull_query(&query, catalog, session, context) {
         return None;
     }
-    let Ok(Action::Pull(lookup)) = pull(&query, catalog, session) else { return None };
+    let Ok(Action::Pull(lookup)) = pull(&query, catalog, session, context) else { return None };
     let (table, fixed) = (&lookup.table, lookup.key_values().0.len());
     let has_other_key = table.windowed || table.key_window.is_some() || table.is_pipeline_stats_table();
     (fixed > 0 && fixed == table.key_columns().len() && !has_other_key).then_some(lookup)

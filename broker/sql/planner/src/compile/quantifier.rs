@@ -1,6 +1,7 @@
 //! `value op ANY (array)` and `value op ALL (array)`. The binder computes those over a subquery.
 
 use super::scope::TypedExpr;
+use super::typer::ConstantResolver;
 use super::typer::{Resolver, compared, compile_expr, location_of};
 use crate::sql::Error;
 use leat_values::expr::{Comparison, Expr, Lambda, LambdaOp};
@@ -27,6 +28,7 @@ pub(super) fn compile(
     is_all: bool,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let (at, rules) = (location_of(value), resolver.rules());
     if !rules.corrections.has_compound_comparisons {
         return Err(super::edition::needs_newer_release(at, "a comparison with ANY, SOME or ALL"));
@@ -39,18 +41,22 @@ pub(super) fn compile(
         return Err(Error::at(at, "the patterns of ANY or ALL must be an array").expected("ANY (ARRAY(SELECT ...))"));
     }
     let mut operands = [compile_expr(value, resolver)?, compile_expr(array, resolver)?];
-    super::system::align(&mut operands, rules, at)?;
+    super::system::align(&mut operands, rules, at, context)?;
     let [mut value, mut array] = operands;
     let own_type = super::postgresql::dominant_type(&value, resolver)
         .or((value.data_type == Type::Date && rules.has_postgres_types).then_some(PgType::DATE));
     array = super::postgresql::converted(array, own_type.and_then(PgType::array), resolver, at)?;
-    super::parameters::infer(&array.expr, || super::postgresql::type_next_to(&value).unwrap_or(PgType::TEXT).array());
+    super::parameters::infer(
+        &array.expr,
+        || super::postgresql::type_next_to(&value).unwrap_or(PgType::TEXT).array(),
+        context,
+    );
     if rules.has_postgres_types && matches!(array.expr, Expr::Literal(Value::String(_))) {
         let element_type = match &value.data_type {
             Type::Decimal(..) => super::strict::WIDE_DECIMAL,
             other => other.clone(),
         };
-        array = super::postgresql::cast(array, &Type::Array(element_type.into()).into(), false, rules, at)?;
+        array = super::postgresql::cast(array, &Type::Array(element_type.into()).into(), false, rules, at, context)?;
     }
     let element_type = match array.data_type {
         Type::Array(element_type) => *element_type,
@@ -58,19 +64,20 @@ pub(super) fn compile(
         other => return Err(Error::at(at, format!("{other} has no elements")).expected("ARRAY[...] or a subquery")),
     };
     let mut element = super::postgresql::element_of(&array.expr, element_type, 1, resolver);
-    [value, element] = super::postgresql::align_across([value, element], [&*resolver, &rules], at)?;
-    super::parameters::infer_as(&value.expr, &element.data_type);
+    [value, element] =
+        super::postgresql::align_across([value, element], [&*resolver, &ConstantResolver(rules, context)], at)?;
+    super::parameters::infer_as(&value.expr, &element.data_type, context);
     // The lambda's row has the result so far, the element and the value. A literal stays one, since
     // that decides how a string is converted.
     let is_captured = !matches!(value.expr, Expr::Literal(_));
-    let captured = super::postgresql::retyped(&value.expr, Expr::Column(2));
+    let captured = super::postgresql::retyped(&value.expr, Expr::Column(2), context);
     let captures = is_captured.then(|| std::mem::replace(&mut value.expr, captured)).into_iter().collect();
     let test = match comparison(op) {
         Some(op) => {
-            let [left, right] = compared([value, element], rules, at)?;
+            let [left, right] = compared([value, element], rules, at, context)?;
             Expr::Compare(op, left.into(), right.into())
         }
-        None => super::postgresql::binary(op, value, element, rules, at)?.expr,
+        None => super::postgresql::binary(op, value, element, rules, at, context)?.expr,
     };
     Ok(TypedExpr::new(reduce(test, array.expr, captures, is_all), Type::Boolean))
 }

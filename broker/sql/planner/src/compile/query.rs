@@ -2,6 +2,7 @@
 
 use super::catalog::{Bound, Catalog, Definition, Dialect};
 use super::column_namer::ColumnNamer;
+use super::context::CompileContext;
 use super::edition::needs_newer_rules;
 use super::nested;
 use super::scope::{Scope, TypedExpr};
@@ -108,7 +109,7 @@ pub(super) fn check_ungrouped(query: &Query, suggested_clause: &str) -> Result<(
 
 /// The items of a `SELECT`, with `*` expanded.
 pub(super) fn items<'a>(query: &'a Query, scope: &Scope, session: &Session) -> Result<Vec<Item<'a>>, Error> {
-    items_in_scopes(query, &[scope], session)
+    items_in_scopes(query, &[scope], session, &scope.context)
 }
 
 /// Like [`items`], for a row that combines several sources.
@@ -116,6 +117,7 @@ pub(super) fn items_in_scopes<'a>(
     query: &'a Query,
     scopes: &[&Scope],
     session: &Session,
+    context: &CompileContext,
 ) -> Result<Vec<Item<'a>>, Error> {
     let mut items = Vec::new();
     let folds_names = scopes.iter().any(|scope| scope.rules.column_names == super::rule_table::ColumnNames::Postgres);
@@ -146,7 +148,7 @@ pub(super) fn items_in_scopes<'a>(
                 items.push(Item { name, value: ItemValue::Expr(expr) });
             }
             SelectItem::ExprWithAlias { expr, alias } => {
-                check_alias(alias, scopes[0].rules)?;
+                check_alias(alias, scopes[0].rules, context)?;
                 let name = session.name(&crate::sql::to_identifier(alias));
                 let name = if folds_names { super::postgresql::alias_name(alias)? } else { name };
                 items.push(Item { name, value: ItemValue::Expr(expr) });
@@ -165,7 +167,7 @@ pub(super) fn items_in_scopes<'a>(
                     ));
                 }
                 if !target[0].matches_wildcard(item) {
-                    super::notices::add(Notice::new(
+                    context.note(Notice::new(
                         Code::Semantics,
                         format!("'{item}' names no table in FROM, and is read as *."),
                     ));
@@ -212,7 +214,7 @@ pub(super) fn items_in_scopes<'a>(
 }
 
 /// PostgreSQL's operators `x ISNULL` and `x NOTNULL` are parsed as aliases, as they always were.
-fn check_alias(alias: &ast::Ident, rules: DialectRules) -> Result<(), Error> {
+fn check_alias(alias: &ast::Ident, rules: DialectRules, context: &CompileContext) -> Result<(), Error> {
     let (start, end) = (alias.span.start, alias.span.end);
     let includes_as = end.line > start.line || end.column > start.column + alias.value.len() as u64;
     if includes_as
@@ -223,7 +225,7 @@ fn check_alias(alias: &ast::Ident, rules: DialectRules) -> Result<(), Error> {
     }
     let message = format!("'{alias}' is not an operator here: write IS [NOT] NULL, or quote the alias");
     if rules.notes_conventions {
-        super::notices::add(Notice::new(Code::Semantics, format!("{message}.")));
+        context.note(Notice::new(Code::Semantics, format!("{message}.")));
     } else if rules.is_strict {
         return Err(Error::at(alias.span.start, message));
     }
@@ -264,8 +266,13 @@ pub(super) fn implicit_name(expr: &ast::Expr, session: &Session) -> Option<Strin
 }
 
 /// The scope in which a query's expressions are resolved.
-pub(super) fn scope_of(query: &Query, definition: &Definition, session: &Session) -> Result<Scope, Error> {
-    let mut scope = Scope::new(definition, query.alias(), session);
+pub(super) fn scope_of(
+    query: &Query,
+    definition: &Definition,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<Scope, Error> {
+    let mut scope = Scope::new(definition, query.alias(), session, context);
     if let Some((array, column)) = query.unnest() {
         let array = compile_expr(array, &mut RowResolver(&scope))?;
         scope.unnest(array, column)?;

@@ -4,6 +4,7 @@ mod case;
 mod outer;
 
 use super::catalog::Definition;
+use super::context::CompileContext;
 use super::logical::lineage::Lineage;
 use super::session::{DialectRules, Session};
 use crate::sql::{Error, Identifier, to_identifier};
@@ -35,6 +36,7 @@ impl TypedExpr {
 pub(super) struct Scope {
     /// The rules for expressions over this row.
     pub(super) rules: DialectRules,
+    pub(super) context: CompileContext,
     columns: Vec<(String, TypedExpr)>,
     /// Number of declared columns, which are those that `*` includes.
     declared_count: usize,
@@ -98,7 +100,12 @@ fn qualifiers_of(definition: &Definition, alias: Option<&Identifier>) -> Vec<Str
 
 impl Scope {
     /// Creates the scope of a stream or table, with the alias that the query gives it.
-    pub(super) fn new(definition: &Definition, alias: Option<&Identifier>, session: &Session) -> Scope {
+    pub(super) fn new(
+        definition: &Definition,
+        alias: Option<&Identifier>,
+        session: &Session,
+        context: &CompileContext,
+    ) -> Scope {
         let mut columns: Vec<(String, TypedExpr)> = Vec::new();
         for (index, column) in definition.columns.iter().enumerate() {
             let expr = column.computed.clone().unwrap_or(Expr::Column(index));
@@ -122,14 +129,15 @@ impl Scope {
             record_time: Some(Expr::Column(declared_count)),
             qualifiers: qualifiers_of(definition, alias),
             lineage: Lineage::of_definition(definition),
-            ..Scope::empty(session.rules(definition.dialect))
+            ..Scope::empty(session.rules(definition.dialect), context)
         }
     }
 
     /// A scope without columns, for constant expressions.
-    pub(super) fn empty(rules: DialectRules) -> Scope {
+    pub(super) fn empty(rules: DialectRules, context: &CompileContext) -> Scope {
         Scope {
             rules,
+            context: context.clone(),
             columns: Vec::new(),
             declared_count: 0,
             primary_key: Vec::new(),
@@ -162,10 +170,11 @@ impl Scope {
         mut columns: Vec<(String, TypedExpr)>,
         hidden: Vec<(String, TypedExpr)>,
         record_time: Option<usize>,
+        context: &CompileContext,
     ) -> Scope {
         let declared_count = columns.len();
         columns.extend(hidden);
-        Scope { columns, declared_count, record_time: record_time.map(Expr::Column), ..Scope::empty(rules) }
+        Scope { columns, declared_count, record_time: record_time.map(Expr::Column), ..Scope::empty(rules, context) }
     }
 
     /// The scope of a joined row. Each of the `merged` columns replaces those of its name (`USING`).
@@ -174,7 +183,7 @@ impl Scope {
         let declared = both.iter().flat_map(|side| side.unmerged_columns(&merged));
         let declared = merged.iter().cloned().chain(declared).collect();
         let hidden = both.iter().flat_map(|side| &side.columns[side.declared_count..]).cloned().collect();
-        let mut scope = Scope::of_columns(left.rules, declared, hidden, None);
+        let mut scope = Scope::of_columns(left.rules, declared, hidden, None, &left.context);
         scope.record_time.clone_from(&left.record_time);
         scope.rules.has_zoned_columns |= right.rules.has_zoned_columns;
         for mut side in [left, right] {

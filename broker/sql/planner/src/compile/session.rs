@@ -2,6 +2,7 @@
 
 use super::aggregate::MAX_LIMIT_ARGUMENT;
 use super::catalog::Dialect;
+use super::context::{CompileContext, StatementTime};
 use super::corrections::Corrections;
 use super::edition::{EDITION_SETTINGS, Edition, RULES_SETTING, needs_newer_rules};
 use super::ksql_defaults::{FORMATS, KEY_FORMAT_SETTING, TOPIC_PREFIX_SETTING, VALUE_FORMAT_SETTING, WRAP_SETTING};
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Session {
     settings: BTreeMap<String, String>,
-    now_ms: Option<i64>,
+    now: Option<StatementTime>,
 }
 
 /// The setting that chooses the dialect of queries, views and pipelines, whatever their sources.
@@ -57,7 +58,7 @@ pub struct DialectRules {
     /// Default limit on the number of values that ksqlDB's COLLECT_SET collects.
     pub collect_set_limit: usize,
     /// The value of `NOW()`, if the statement may use it.
-    pub now_ms: Option<i64>,
+    pub now: Option<StatementTime>,
     /// The expression is part of a materialized view, which has the aggregates of a batch query.
     pub is_in_materialized_view: bool,
     /// A column in scope may be the `TIMESTAMPTZ` of a subquery, so `AT TIME ZONE` needs a cast.
@@ -103,10 +104,14 @@ impl DialectRules {
     }
 
     /// Resolves a type as written to the type that these rules give it.
-    pub(super) fn resolve_type(self, name: &TypeName) -> Type {
+    pub(super) fn resolve_type(self, name: &TypeName, context: &CompileContext) -> Type {
         let resolved = self.resolve_nested_type(&name.data_type, name);
         if matches!((&name.data_type, &resolved), (Type::Decimal(0, _), Type::Decimal(_, 0))) {
-            super::conventions::warn("DECIMAL or NUMERIC without a scale has no fraction", "write DECIMAL(p, s)");
+            super::conventions::warn(
+                "DECIMAL or NUMERIC without a scale has no fraction",
+                "write DECIMAL(p, s)",
+                context,
+            );
         }
         resolved
     }
@@ -224,12 +229,12 @@ impl Session {
 
     /// Allows `NOW()`. Only for a query that ends, since the value is a constant.
     pub fn at_time(self, now_ms: i64) -> Session {
-        Session { now_ms: Some(now_ms), ..self }
+        Session { now: Some(StatementTime::from_millis(now_ms)), ..self }
     }
 
     /// The settings of a view, with the current time and the time zone of the statement that reads it.
     pub(super) fn with_time_of(&self, reader: &Session) -> Session {
-        let mut session = Session { now_ms: reader.now_ms, ..self.clone() };
+        let mut session = Session { now: reader.now, ..self.clone() };
         if reader.dialect() == self.dialect() {
             session.set(ZONE_SETTING, reader.get(ZONE_SETTING));
         }
@@ -275,7 +280,7 @@ impl Session {
             uppercase_fields,
             collect_list_limit: limit(COLLECT_LIST_LIMIT_SETTING),
             collect_set_limit: limit(COLLECT_SET_LIMIT_SETTING),
-            now_ms: self.now_ms,
+            now: self.now,
             is_in_materialized_view: false,
             has_zoned_columns: false,
             zone: self
@@ -417,11 +422,16 @@ fn allowed_values(name: &str) -> Option<AllowedValues> {
 }
 
 /// Validates a setting, and returns its name and value in their stored form.
-pub(super) fn check(name: &str, value: Option<&str>, at: Location) -> Result<(String, Option<String>), Error> {
+pub(super) fn check(
+    name: &str,
+    value: Option<&str>,
+    at: Location,
+    context: &CompileContext,
+) -> Result<(String, Option<String>), Error> {
     let name = name.to_lowercase();
     let name = name.strip_prefix("ksql.streams.").unwrap_or(&name).to_owned();
     if FLINK_RUNTIME_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-        super::notices::add(Notice::new(Code::NoEffect, format!("Flink's setting '{name}' has no effect.")));
+        context.note(Notice::new(Code::NoEffect, format!("Flink's setting '{name}' has no effect.")));
         return Ok((name, None));
     }
     let Some(values) = allowed_values(&name) else {

@@ -1,6 +1,7 @@
 //! Compiles each kind of statement.
 
 use super::catalog::{Catalog, Definition, Dialect};
+use super::context::CompileContext;
 use super::edition::needs_newer_rules;
 use super::insert::resolve_source;
 use super::schemas::{self, FormatOptions};
@@ -17,51 +18,30 @@ use leat_values::SqlState;
 /// # Errors
 /// Returns an error with its position in the script if the statement is invalid.
 pub fn compile(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    run_compiler(statement, catalog, session, |catalog, session| match statement.analyzed_query() {
-        Some(query) => analyze(query, catalog, session),
-        None => action(&statement.kind, catalog, session),
-    })
-}
-
-/// Like [`compile`], for a client whose queries end with the existing records, so that they can be
-/// sorted.
-///
-/// # Errors
-/// Fails like [`compile`].
-pub fn compile_until_end(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    run_compiler(statement, catalog, session, |catalog, session| {
-        let mut compiled = match &statement.kind {
-            _ if let Some(query) = statement.analyzed_query() => analyze(query, catalog, session)?,
-            StatementKind::Select(query) if !query.order_by.is_empty() => select(query, catalog, session, true)?,
-            kind => action(kind, catalog, session)?,
-        };
-        // These say when a continuous query emits rows. Those of `notices::add` follow.
-        if matches!(compiled.action, Action::Query(_)) {
-            compiled.notices.clear();
-        }
-        Ok(compiled)
-    })
+    compile_once(statement, catalog, session, false, &CompileContext::new(statement, catalog))
 }
 
 /// The memory of a constant, and of all rows of a `VALUES`. It is the same on all brokers.
 const CONSTANT_BYTES_MAX: usize = 32 << 20;
 
-/// Limits the constants that `compile` evaluates, and gives its error a position.
-fn run_compiler(
+/// One pass over a statement. Limits the constants that it evaluates, and gives its error a position.
+pub(super) fn compile_once(
     statement: &Statement,
     catalog: &Catalog,
     session: &Session,
-    compile: impl Fn(&Catalog, &Session) -> Result<Compiled, Error>,
+    until_end: bool,
+    context: &CompileContext,
 ) -> Result<Compiled, Error> {
+    *context.expansion() = super::user_function::Expansion::default();
     let aliased = catalog.with_aliases(session.aliases());
     let catalog = aliased.as_ref().unwrap_or(catalog);
-    let _system = super::system::enter(catalog);
     let precise =
         session.corrections().has_logical_types.then(|| catalog.with_declared_precision(&statement.kind)).flatten();
     let compile = || -> Result<Compiled, Error> {
-        let _functions = super::user_function::enter(session)?;
+        let _functions = super::user_function::enter(session, context)?;
         check_table_case(&statement.without_explain().kind, catalog, session)?;
-        let with_notices = |catalog: &Catalog| super::notices::collect(|| compile(catalog, session));
+        let with_notices =
+            |catalog: &Catalog| context.collect(|| plan(statement, catalog, session, until_end, context));
         let with_loaded =
             |catalog: &Catalog| logical::loaded::with_computed_types(statement, catalog, session, with_notices);
         let mut compiled =
@@ -73,10 +53,7 @@ fn run_compiler(
         session.apply_to_target(&mut compiled.action, &mut compiled.notices);
         Ok(compiled)
     };
-    let compiled = leat_values::guard::run_with_limit(CONSTANT_BYTES_MAX, || {
-        super::parameters::with(&statement.parameters, compile)
-    })
-    .unwrap_or_else(|reason| {
+    let compiled = leat_values::guard::run_with_limit(CONSTANT_BYTES_MAX, compile).unwrap_or_else(|reason| {
         Err(Error::of(SqlState::STATEMENT_TOO_COMPLEX, statement.at, format!("the statement is too large: {reason}")))
     });
     compiled.map_err(|error| {
@@ -89,24 +66,55 @@ fn run_compiler(
     })
 }
 
-fn action(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    let mut compiled = compile_kind(kind, catalog, session)?;
-    if session.corrections().has_logical_types {
-        logical::output::finish(&mut compiled.action, catalog)?;
+fn plan(
+    statement: &Statement,
+    catalog: &Catalog,
+    session: &Session,
+    until_end: bool,
+    context: &CompileContext,
+) -> Result<Compiled, Error> {
+    let mut compiled = match &statement.kind {
+        _ if let Some(query) = statement.analyzed_query() => analyze(query, catalog, session, context)?,
+        StatementKind::Select(query) if until_end && !query.order_by.is_empty() => {
+            select(query, catalog, session, true, context)?
+        }
+        kind => action(kind, catalog, session, context)?,
+    };
+    // These say when a continuous query emits rows. Those of the context follow.
+    if until_end && matches!(compiled.action, Action::Query(_)) {
+        compiled.notices.clear();
     }
     Ok(compiled)
 }
 
-fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
+fn action(
+    kind: &StatementKind,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<Compiled, Error> {
+    let mut compiled = compile_kind(kind, catalog, session, context)?;
+    if session.corrections().has_logical_types {
+        logical::output::finish(&mut compiled.action, catalog, context)?;
+    }
+    Ok(compiled)
+}
+
+fn compile_kind(
+    kind: &StatementKind,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<Compiled, Error> {
     schemas::check_rules(kind, catalog, session)?;
     session.check_dialect(kind)?;
-    super::connector::check_query(kind, catalog, session)?;
+    super::connector::check_query(kind, catalog, session, context)?;
     let mut notices = Vec::new();
     let action = match kind {
         StatementKind::Define(statement) => {
             let (already_exists, replaces) =
                 existing(&statement.name, statement.if_not_exists, statement.or_replace, catalog)?;
-            let (mut definition, define_notices) = define(statement, session)?;
+            let (mut definition, define_notices) = define(statement, session, context)?;
             if let Some((alias, user)) = catalog.aliases.find(&statement.name) {
                 definition.name.clone_from(alias);
                 definition.qualify(user);
@@ -115,23 +123,35 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
             Action::Define { definition, already_exists, replaces }
         }
         StatementKind::CreateAs(create) if session.corrections().uses_binder => {
-            return bind::create(create, catalog, session);
+            return bind::create(create, catalog, session, context);
         }
-        StatementKind::CreateAs(create) => return legacy::create(create, catalog, session),
+        StatementKind::CreateAs(create) => return legacy::create(create, catalog, session, context),
         StatementKind::InsertSelect { into, columns, query } => {
             let insert = if session.corrections().uses_binder { bind::insert } else { legacy::insert };
-            return insert(into, &target_columns(into, columns, catalog, session), query, catalog, session);
+            return insert(
+                into,
+                &target_columns(into, columns, catalog, session, context),
+                query,
+                catalog,
+                session,
+                context,
+            );
         }
-        StatementKind::InsertValues { into, columns, rows } => {
-            super::insert::values(into, &target_columns(into, columns, catalog, session), rows, catalog, session)?
-        }
-        StatementKind::Select(query) => return select(query, catalog, session, false),
+        StatementKind::InsertValues { into, columns, rows } => super::insert::values(
+            into,
+            &target_columns(into, columns, catalog, session, context),
+            rows,
+            catalog,
+            session,
+            context,
+        )?,
+        StatementKind::Select(query) => return select(query, catalog, session, false, context),
         StatementKind::Set { name, value } => {
-            let (name, value) = session::check(&name.text, Some(value), name.at)?;
+            let (name, value) = session::check(&name.text, Some(value), name.at, context)?;
             Action::Set { name, value }
         }
         StatementKind::Unset(name) => {
-            let (name, value) = session::check(&name.text, None, name.at)?;
+            let (name, value) = session::check(&name.text, None, name.at, context)?;
             Action::Set { name, value }
         }
         StatementKind::Variable { name, value } => Action::Set { name: format!("${{{name}}}"), value: value.clone() },
@@ -149,10 +169,10 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
             }
         }
         StatementKind::Function(statement) => {
-            Action::Function(super::user_function::compile(statement, catalog, session)?)
+            Action::Function(super::user_function::compile(statement, catalog, session, context)?)
         }
         StatementKind::CreateIndex { table, columns } => {
-            let scope = super::scope::Scope::new(resolve_source(table, catalog)?, None, session);
+            let scope = super::scope::Scope::new(resolve_source(table, catalog)?, None, session, context);
             for column in columns {
                 scope.column(column)?;
             }
@@ -168,7 +188,7 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
             Action::DropType { name: name.text.to_uppercase(), is_missing }
         }
         StatementKind::Assert(assert) => Action::Assert(Box::new(assert.clone())),
-        StatementKind::AssertRow(assert) => super::assert::row(assert, catalog, session)?,
+        StatementKind::AssertRow(assert) => super::assert::row(assert, catalog, session, context)?,
         StatementKind::Print(print) => Action::Print(print.clone()),
         StatementKind::Show(kind) => Action::Show(*kind),
         StatementKind::ShowCreate { name, .. } => Action::ShowCreate(catalog_name(name, catalog)),
@@ -177,7 +197,9 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
         StatementKind::Describe { name, extended } => {
             Action::Describe { name: catalog_name(name, catalog), extended: *extended }
         }
-        StatementKind::Explain(statement) => Action::Explain(Box::new(compile_explained(statement, catalog, session)?)),
+        StatementKind::Explain(statement) => {
+            Action::Explain(Box::new(compile_explained(statement, catalog, session, context)?))
+        }
         StatementKind::ExplainName(name) => Action::ExplainName(catalog_name(name, catalog)),
         StatementKind::Pause(name) => Action::Pause(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::Resume(name) => Action::Resume(name.as_ref().map(|name| catalog_name(name, catalog))),
@@ -244,9 +266,15 @@ fn check_table_case(kind: &StatementKind, catalog: &Catalog, session: &Session) 
 }
 
 /// The column list of an `INSERT`. The postgresql dialect prefers the columns in lower case.
-fn target_columns(into: &Identifier, columns: &[Identifier], catalog: &Catalog, session: &Session) -> Vec<Identifier> {
+fn target_columns(
+    into: &Identifier,
+    columns: &[Identifier],
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Vec<Identifier> {
     let Some(target) = catalog.find(into) else { return columns.to_vec() };
-    let scope = super::scope::Scope::new(target, None, session);
+    let scope = super::scope::Scope::new(target, None, session, context);
     columns.iter().map(|name| scope.folded_name(name).unwrap_or_else(|| name.clone())).collect()
 }
 
@@ -263,7 +291,7 @@ fn check_dropped_name(name: &Identifier, catalog: &Catalog) -> Result<(), Error>
 }
 
 /// `EXPLAIN ANALYZE`. A pull query runs as a graph too, since it has no operators otherwise.
-fn analyze(query: &Query, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
+fn analyze(query: &Query, catalog: &Catalog, session: &Session, context: &CompileContext) -> Result<Compiled, Error> {
     if !session.corrections().uses_binder {
         return Err(needs_newer_rules(query.at, "EXPLAIN ANALYZE"));
     }
@@ -271,11 +299,16 @@ fn analyze(query: &Query, catalog: &Catalog, session: &Session) -> Result<Compil
         let error = Error::at(at, "EXPLAIN ANALYZE runs a batch query, and a query with EMIT does not end");
         return Err(error.expected("the query without EMIT"));
     }
-    bind::client_query(query, catalog, &session.for_analysis(), true)
+    bind::client_query(query, catalog, &session.for_analysis(), true, context)
 }
 
-fn compile_explained(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    action(&statement.kind, catalog, session)
+fn compile_explained(
+    statement: &Statement,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<Compiled, Error> {
+    action(&statement.kind, catalog, session, context)
 }
 
 /// The name as spelled in the catalog.
@@ -326,6 +359,7 @@ pub(super) fn configure_output(
     window: Option<ResultWindow>,
     session: &Session,
     notices: &mut Vec<Notice>,
+    context: &CompileContext,
 ) -> Result<Option<i16>, Error> {
     let options = Options(&create.settings);
     let dialect = if options.find("connector").is_some() { Dialect::Flink } else { Dialect::Ksql };
@@ -349,7 +383,7 @@ pub(super) fn configure_output(
     if rules.corrections.has_output_options {
         output.key_format = options.with_delimiter("key_delimiter", output.key_format)?;
         output.value_format = options.with_delimiter("value_delimiter", output.value_format)?;
-        output.time = super::source::result_timestamp(&options, key, value)?;
+        output.time = super::source::result_timestamp(&options, key, value, context)?;
     }
     (output.key_format, output.value_format) = (
         output.key_format.with_quoting(rules.has_ksql_records),
@@ -438,22 +472,23 @@ pub(super) fn select(
     catalog: &Catalog,
     session: &Session,
     reads_existing_rows: bool,
+    context: &CompileContext,
 ) -> Result<Compiled, Error> {
     if !session.corrections().uses_binder {
-        return legacy::select(query, catalog, session, reads_existing_rows);
+        return legacy::select(query, catalog, session, reads_existing_rows, context);
     }
-    if bind::is_pull_query(query, catalog, session) {
-        return match super::pull::pull(&query.with_window_clause(), catalog, session) {
+    if bind::is_pull_query(query, catalog, session, context) {
+        return match super::pull::pull(&query.with_window_clause(), catalog, session, context) {
             Ok(action) => Ok(Compiled { action, notices: Vec::new() }),
-            Err(error) => bind::client_query(query, catalog, session, true).map_err(|_| error),
+            Err(error) => bind::client_query(query, catalog, session, true, context).map_err(|_| error),
         };
     }
-    if let Some(window) = bind::PlainWindow::bind_continuous(query, catalog, session, reads_existing_rows) {
+    if let Some(window) = bind::PlainWindow::bind_continuous(query, catalog, session, reads_existing_rows, context) {
         return window.select();
     }
-    let mut compiled = bind::client_query(query, catalog, session, reads_existing_rows)?;
+    let mut compiled = bind::client_query(query, catalog, session, reads_existing_rows, context)?;
     if let Action::Query(graph) = &compiled.action
-        && let Some(lookup) = super::pull::without_order(query, catalog, session)
+        && let Some(lookup) = super::pull::without_order(query, catalog, session, context)
         && lookup.encoder().columns == graph.encoder().columns
     {
         compiled.action = Action::Pull(lookup);

@@ -2,6 +2,7 @@
 //! and [`has_one_zero`](super::RuleTable::has_one_zero). Other dialects get their values back unchanged.
 
 use super::coerce::{coerce_narrowing, padded_common_type, precision_and_scale};
+use super::context::CompileContext;
 use super::rule_table::BareDecimal;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
@@ -53,8 +54,8 @@ fn number_in(value: &TypedExpr) -> Option<Decimal> {
 
 /// Prepares values that get a common type. If that needs more than 38 digits, it would round
 /// their fractions; here they keep those, and a value that is too large fails.
-pub(super) fn align(values: &mut [TypedExpr], rules: DialectRules) {
-    super::time::align_literals(values, rules);
+pub(super) fn align(values: &mut [TypedExpr], rules: DialectRules, context: &CompileContext) {
+    super::time::align_literals(values, rules, context);
     if !rules.is_strict || values.iter().any(|value| value.data_type == Type::Double) {
         return;
     }
@@ -126,22 +127,28 @@ fn align_nested(values: &mut [TypedExpr]) {
 }
 
 /// The common type of two columns, as [`align`] chooses it.
-pub(super) fn common_type(a: &Type, b: &Type, rules: DialectRules) -> Option<Type> {
+pub(super) fn common_type(a: &Type, b: &Type, rules: DialectRules, context: &CompileContext) -> Option<Type> {
     let mut values = [a, b].map(|data_type| TypedExpr::new(Expr::Column(0), data_type.clone()));
-    align(&mut values, rules);
+    align(&mut values, rules, context);
     super::coerce::common_type(&values[0].data_type, &values[1].data_type)
 }
 
 /// Converts a value to its [`common_type`] with others.
-pub(super) fn coerce(value: TypedExpr, to: &Type, rules: DialectRules, at: Location) -> Result<Expr, Error> {
-    let value = super::time::round_literal(value, to, rules, at)?;
+pub(super) fn coerce(
+    value: TypedExpr,
+    to: &Type,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Expr, Error> {
+    let value = super::time::round_literal(value, to, rules, at, context)?;
     let can_overflow = rules.is_strict && (is_nested(to) || matches!(to, Type::Decimal(DIGITS_MAX.., _)));
-    if can_overflow { assign(value, to, at) } else { super::coerce::coerce(value, to, at) }
+    if can_overflow { assign(value, to, at, context) } else { super::coerce::coerce(value, to, at, context) }
 }
 
 /// Like [`align`], for values that are compared. Text that is compared with a number or a time
 /// must be one.
-pub(super) fn align_compared(values: &mut [TypedExpr], rules: DialectRules) {
+pub(super) fn align_compared(values: &mut [TypedExpr], rules: DialectRules, context: &CompileContext) {
     let target = |other: &TypedExpr| match other.data_type {
         Type::Double | Type::Timestamp | Type::Date | Type::Time | Type::TimestampMicros | Type::TimeMicros => {
             Some(other.data_type.clone())
@@ -157,7 +164,7 @@ pub(super) fn align_compared(values: &mut [TypedExpr], rules: DialectRules) {
             convert(text, &to, CastRules::V1);
         }
     }
-    align(values, rules);
+    align(values, rules, context);
 }
 
 /// An operand of a comparison in which NaN equals itself and is greater than any number.
@@ -195,7 +202,7 @@ pub(super) fn fit_result(mut call: TypedExpr, types: &[Type], rules: DialectRule
 }
 
 /// The type that `CAST` gives a value. A bare `NUMERIC` can depend on the value.
-pub(super) fn cast_target(value: &TypedExpr, name: &TypeName, rules: DialectRules) -> Type {
+pub(super) fn cast_target(value: &TypedExpr, name: &TypeName, rules: DialectRules, context: &CompileContext) -> Type {
     let digits = match number_in(value) {
         Some(number) => Some((number.precision(), number.scale())),
         None => precision_and_scale(&value.data_type),
@@ -207,10 +214,10 @@ pub(super) fn cast_target(value: &TypedExpr, name: &TypeName, rules: DialectRule
             Type::Decimal(precision, scale)
         }
         (Type::Decimal(0, _), BareDecimal::Fractional(_) | BareDecimal::Padded, None) if can_lose_places(value) => {
-            super::notices::add(ROUNDED_NUMERIC);
-            rules.resolve_type(name)
+            context.note(ROUNDED_NUMERIC);
+            rules.resolve_type(name, context)
         }
-        _ => rules.resolve_type(name),
+        _ => rules.resolve_type(name, context),
     }
 }
 
@@ -229,7 +236,7 @@ pub(super) fn canonicalize_key(key: &mut [leat_plan::Field], rules: DialectRules
 }
 
 /// Like [`coerce_narrowing`], but a number that is too large for a `DECIMAL` column fails.
-pub(super) fn assign(mut value: TypedExpr, to: &Type, at: Location) -> Result<Expr, Error> {
+pub(super) fn assign(mut value: TypedExpr, to: &Type, at: Location, context: &CompileContext) -> Result<Expr, Error> {
     convert_decimals(&mut value, to);
-    coerce_narrowing(value, to, at)
+    coerce_narrowing(value, to, at, context)
 }

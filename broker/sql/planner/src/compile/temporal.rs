@@ -1,6 +1,7 @@
 //! Date-time and interval arithmetic: `day + INTERVAL '1' MONTH`, `(a, b) OVERLAPS (c, d)`.
 
 use super::call::{function, value};
+use super::context::CompileContext;
 use super::number::arithmetic;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
@@ -21,11 +22,12 @@ pub(super) fn add_interval(
     interval_expr: &ast::Expr,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<Option<TypedExpr>, Error> {
     let (ast::Expr::Interval(interval), BinaryOperator::Plus | BinaryOperator::Minus) = (interval_expr, op) else {
         return Ok(None);
     };
-    let ms = match super::time::rounded_literal(interval_expr, rules) {
+    let ms = match super::time::rounded_literal(interval_expr, rules, context) {
         Some(rounded) => rounded.fixed_ms(),
         None => interval_ms(interval),
     };
@@ -39,7 +41,7 @@ pub(super) fn add_interval(
     };
     let count = if *op == BinaryOperator::Minus { -count } else { count };
     let count = TypedExpr::new(Expr::Literal(Value::Int(count)), Type::BigInt);
-    function(function_name, rules, vec![value(unit), count, operand.clone()], at).map(Some)
+    function(function_name, rules, vec![value(unit), count, operand.clone()], at, context).map(Some)
 }
 
 /// Rounds a timestamp down to `precision` digits after the second.
@@ -48,6 +50,7 @@ pub(super) fn truncate(
     precision: u32,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     // Division rounds toward zero, so times before 1970 are moved past it.
     const SHIFT: i64 = 10_i64.pow(18);
@@ -61,35 +64,39 @@ pub(super) fn truncate(
     let steps =
         [(Operator::Add, SHIFT), (Operator::Divide, unit), (Operator::Multiply, unit), (Operator::Subtract, SHIFT)];
     let ms = steps.into_iter().try_fold(TypedExpr::new(timestamp.expr, Type::BigInt), |ms, (op, operand)| {
-        arithmetic(op, ms, TypedExpr::new(Expr::Literal(Value::Int(operand)), Type::BigInt), rules, at)
+        arithmetic(op, ms, TypedExpr::new(Expr::Literal(Value::Int(operand)), Type::BigInt), rules, at, context)
     })?;
     Ok(TypedExpr::new(ms.expr, timestamp.data_type))
 }
 
 /// Compiles `OVERLAPS`: whether two periods intersect. Each has a start, and an end or a length.
 pub(super) fn overlaps(left: &ast::Expr, right: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let (rules, at) = (resolver.rules(), location_of(left));
     if rules.has_postgres_times {
         return super::time::overlaps([left, right], resolver);
     }
     if rules.notes_conventions {
-        super::postgresql::note("OVERLAPS is true for periods that only touch: write start1 < end2 AND start2 < end1");
+        super::postgresql::note(
+            "OVERLAPS is true for periods that only touch: write start1 < end2 AND start2 < end1",
+            context,
+        );
     }
     let mut compile_period = |operand: &ast::Expr| {
         let ast::Expr::Tuple(parts) = operand else { return Err(Error::at(at, "OVERLAPS requires two periods")) };
         let [start, end] = &parts[..] else { return Err(Error::at(at, "a period needs a start and an end")) };
         let start = compile_expr(start, resolver)?;
-        let end = match add_interval(&BinaryOperator::Plus, &start, end, rules, at)? {
+        let end = match add_interval(&BinaryOperator::Plus, &start, end, rules, at, context)? {
             Some(end) => end,
             None => match compile_expr(end, resolver)? {
                 length if length.data_type.is_interval() => {
                     let has_micros = start.data_type.is_micros() || length.data_type.is_micros();
                     match has_micros
-                        .then(|| super::time::operator(&BinaryOperator::Plus, &start, &length, rules, at))
+                        .then(|| super::time::operator(&BinaryOperator::Plus, &start, &length, rules, at, context))
                         .transpose()?
                     {
                         Some(Some(end)) => end,
-                        _ => arithmetic(Operator::Add, start.clone(), length, rules, at)?,
+                        _ => arithmetic(Operator::Add, start.clone(), length, rules, at, context)?,
                     }
                 }
                 end => end,
@@ -97,7 +104,7 @@ pub(super) fn overlaps(left: &ast::Expr, right: &ast::Expr, resolver: &mut dyn R
         };
         // The endpoints may be in either order.
         let [earliest, latest] =
-            ["LEAST", "GREATEST"].map(|name| function(name, rules, vec![start.clone(), end.clone()], at));
+            ["LEAST", "GREATEST"].map(|name| function(name, rules, vec![start.clone(), end.clone()], at, context));
         Ok((earliest?, latest?))
     };
     let with_usage = |error: Error| error.expected("(begin, end) OVERLAPS (begin, end)");
@@ -105,7 +112,7 @@ pub(super) fn overlaps(left: &ast::Expr, right: &ast::Expr, resolver: &mut dyn R
         (compile_period(left).map_err(with_usage)?, compile_period(right).map_err(with_usage)?);
     let mut bounds = vec![earliest, latest, other_earliest, other_latest];
     if bounds.iter().any(|bound| bound.data_type.is_micros()) {
-        let (exprs, common) = super::coerce::unify(bounds, at)?;
+        let (exprs, common) = super::coerce::unify(bounds, at, context)?;
         bounds = exprs.into_iter().map(|expr| TypedExpr::new(expr, common.clone())).collect();
     }
     let [earliest, latest, other_earliest, other_latest] = [0, 1, 2, 3].map(|index: usize| bounds[index].expr.clone());

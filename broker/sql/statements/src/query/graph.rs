@@ -10,7 +10,6 @@ use leat_operators::stage::{Emission, Target, TickDemand};
 use leat_operators::{GraphStage, LocalConfig, LocalGraph, RunOutcome, ScanDecoder};
 use leat_plan::Source;
 use leat_plan::graph::{Graph, Limits, Node, NodeId, NodeKind, Phase};
-use leat_planner::compile::GraphQuery;
 use leat_sql_runtime::account::Reservation;
 use leat_sql_runtime::budget::{self, StateLimit};
 use leat_sql_runtime::query::Cursors;
@@ -31,13 +30,6 @@ const BUFFER_BYTES_MIN: u64 = 128 << 10;
 
 /// Scans of up to this many records are read in the order of the plan.
 const SMALL_SCAN_RECORDS: u64 = 2048;
-
-/// Whether a query ends by itself. The table of a join does not keep it running.
-pub(super) fn is_bounded(query: &GraphQuery) -> bool {
-    query.is_bounded
-        || scans(&query.graph).all(|(node, source)| source.bounded || query.graph.feeds_table(node))
-            && scans(&query.graph).any(|(_, source)| source.bounded)
-}
 
 /// A join spools the fewest rows if its smaller input ends first, but a union returns the rows of its
 /// inputs in the order in which they are read.

@@ -61,7 +61,7 @@ impl Options {
 /// Whether a query ends by itself, other than by `LIMIT`.
 pub(super) fn is_bounded(query: &Action, until_end: bool) -> bool {
     match query {
-        Action::Query(query) => until_end || graph::is_bounded(query),
+        Action::Query(query) => until_end || query.ends(),
         _ => false,
     }
 }

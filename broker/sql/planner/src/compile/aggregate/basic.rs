@@ -6,7 +6,6 @@ use super::result::{coerce_and_infer_type, empty_result};
 use super::{DEFAULT_COLLECT_LIMIT, MAX_LIMIT_ARGUMENT, SHORT_COLLECT_LIMIT};
 use crate::compile::call::integer_literal;
 use crate::compile::coerce::{cast_to, cast_with};
-use crate::compile::notices;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::location_of;
@@ -24,7 +23,11 @@ impl CallCompiler<'_> {
         let (rules, at) = (self.scope.rules, self.at);
         let adapted = adapt_to_dialect(function, name, rules, &[]);
         if (function, adapted) == (Function::StddevSamp, Function::VarSamp) {
-            crate::compile::conventions::warn("STDDEV_SAMP is the variance", "write STDDEV_SAMPLE or VAR_SAMP");
+            crate::compile::conventions::warn(
+                "STDDEV_SAMP is the variance",
+                "write STDDEV_SAMPLE or VAR_SAMP",
+                &self.scope.context,
+            );
         }
         if let Some(statistic) = Statistic::of(adapted).filter(|_| self.needs_statistic(adapted)) {
             return self.statistic(statistic, adapted);
@@ -159,7 +162,7 @@ impl CallCompiler<'_> {
             );
             self.finalizer.0.push(Step::CheckSize(MAX_LIMIT_ARGUMENT, message));
         } else {
-            notices::add(Notice::new(
+            self.scope.context.note(Notice::new(
                 Code::InexactValue,
                 format!("{name} keeps at most {limit} values of a group, and drops any others."),
             ));

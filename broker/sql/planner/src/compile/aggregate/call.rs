@@ -23,6 +23,7 @@ pub(in crate::compile) fn aggregate_call(
     name: &str,
     at: Location,
 ) -> Result<(AggregateCall, Finalizer), Error> {
+    let context = &scope.context;
     let syntax = CallSyntax::of(call, scope.rules, at)?;
     let filter = call.filter.as_ref().map(|filter| condition(filter, &mut RowResolver(scope))).transpose()?;
     let is_unordered = |over: &ast::WindowType| match over {
@@ -48,7 +49,10 @@ pub(in crate::compile) fn aggregate_call(
                 value = postgresql::json::sort_key(value, &RowResolver(scope));
             }
             if scope.rules.has_postgres_types {
-                postgresql::json::note_text_equality(&scope.lineage.expr(&value.expr).refine(&value.data_type));
+                postgresql::json::note_text_equality(
+                    &scope.lineage.expr(&value.expr).refine(&value.data_type),
+                    context,
+                );
             }
             value = compiler.with_one_zero(value);
         }
@@ -65,7 +69,10 @@ pub(in crate::compile) fn aggregate_call(
         }
     }
     let aggregate = compiler.call(name)?;
-    compiler.finalizer.0.extend(aggregated.filter(|it| postgresql::aggregate_keeps_type(name, it)).map(Step::Retype));
+    compiler
+        .finalizer
+        .0
+        .extend(aggregated.filter(|it| postgresql::aggregate_keeps_type(name, it, context)).map(Step::Retype));
     if aggregate.function.is_extension() || !matches!(kind_of(name), Some(Kind::Basic(_))) {
         let distinct = if compiler.syntax.is_distinct { "(DISTINCT)" } else { "" };
         scope.rules.corrections.require_extended_syntax(&format!("{name}{distinct}"), at)?;
@@ -150,7 +157,7 @@ impl CallCompiler<'_> {
 
     fn condition(&self) -> Result<TypedExpr, Error> {
         let [value] = self.exact_arguments("condition")?;
-        Ok(TypedExpr::new(coerce(value, &Type::Boolean, self.at)?, Type::Boolean))
+        Ok(TypedExpr::new(coerce(value, &Type::Boolean, self.at, &self.scope.context)?, Type::Boolean))
     }
 
     pub(super) fn constant(&self, value: &TypedExpr, role: &str) -> Result<Value, Error> {

@@ -2,6 +2,7 @@
 
 use crate::compile::call::{function, value};
 use crate::compile::catalog::Dialect;
+use crate::compile::context::CompileContext;
 use crate::compile::number::arithmetic;
 use crate::compile::postgresql;
 use crate::compile::scope::TypedExpr;
@@ -46,13 +47,18 @@ pub(super) enum Step {
 
 impl Finalizer {
     /// `result` is the column with the call's result.
-    pub(in crate::compile) fn apply(&self, result: TypedExpr, at: Location) -> Result<TypedExpr, Error> {
-        self.0.iter().try_fold(result, |result, step| step.apply(result, at))
+    pub(in crate::compile) fn apply(
+        &self,
+        result: TypedExpr,
+        at: Location,
+        context: &CompileContext,
+    ) -> Result<TypedExpr, Error> {
+        self.0.iter().try_fold(result, |result, step| step.apply(result, at, context))
     }
 }
 
 impl Step {
-    fn apply(&self, result: TypedExpr, at: Location) -> Result<TypedExpr, Error> {
+    fn apply(&self, result: TypedExpr, at: Location, context: &CompileContext) -> Result<TypedExpr, Error> {
         // Flink's ARRAY_JOIN skips nulls.
         let flink = DialectRules::latest(Dialect::Flink);
         let expr = match self {
@@ -64,7 +70,7 @@ impl Step {
                 let has_values = Expr::Distinct(result.expr.clone().into(), Expr::Array(Vec::new()).into());
                 Expr::Case(vec![(has_values, result.expr)], Expr::Literal(Value::Null).into())
             }
-            Step::Retype(argument) => postgresql::retyped(argument, result.expr),
+            Step::Retype(argument) => postgresql::retyped(argument, result.expr, context),
             Step::CountOnce => {
                 let op = LambdaOp::TransformMap(Expr::Column(0), Expr::Literal(Value::Int(1)));
                 Expr::Lambda(Box::new(Lambda { op, collection: result.expr, captures: Vec::new() }))
@@ -78,6 +84,7 @@ impl Step {
                     field_from_end(&result, 1),
                     *rules,
                     at,
+                    context,
                 );
             }
             Step::Variance { scale, is_sample, is_root } => {
@@ -87,8 +94,8 @@ impl Step {
                 );
                 return Ok(postgresql::numeric(Expr::Call(&VARIANCE, arguments, None)));
             }
-            Step::Join(separator) => return function("ARRAY_JOIN", flink, vec![result, value(separator)], at),
-            Step::Json => return function("JSON_STRING", flink, vec![result], at),
+            Step::Join(separator) => return function("ARRAY_JOIN", flink, vec![result, value(separator)], at, context),
+            Step::Json => return function("JSON_STRING", flink, vec![result], at, context),
         };
         Ok(TypedExpr::new(expr, result.data_type))
     }

@@ -1,6 +1,7 @@
 //! Expands `ROLLUP`, `CUBE` and `GROUPING SETS` into a list of sets, and computes `GROUPING`.
 
 use crate::compile::call::arguments;
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::typer::location_of;
 use crate::sql::Error;
@@ -27,9 +28,12 @@ pub(in crate::compile) fn is_set_list(expr: &ast::Expr) -> bool {
 
 impl GroupingSets {
     /// The distinct expressions in the elements of a `GROUP BY`, and the sets of these.
-    pub(in crate::compile) fn expand(elements: &[ast::Expr]) -> Result<(Vec<&ast::Expr>, GroupingSets), Error> {
+    pub(in crate::compile) fn expand<'a>(
+        elements: &'a [ast::Expr],
+        context: &CompileContext,
+    ) -> Result<(Vec<&'a ast::Expr>, GroupingSets), Error> {
         let mut exprs = Vec::new();
-        let sets = sets_of_all(elements, &mut exprs)?;
+        let sets = sets_of_all(elements, &mut exprs, context)?;
         Ok((exprs, GroupingSets(sets)))
     }
 
@@ -68,15 +72,25 @@ impl GroupingSets {
     }
 }
 
-fn sets_of_all<'a>(elements: &'a [ast::Expr], exprs: &mut Vec<&'a ast::Expr>) -> Result<Vec<Set>, Error> {
-    elements.iter().try_fold(vec![0], |sets: Vec<Set>, element| product(&sets, &sets_of(element, exprs)?, element))
+fn sets_of_all<'a>(
+    elements: &'a [ast::Expr],
+    exprs: &mut Vec<&'a ast::Expr>,
+    context: &CompileContext,
+) -> Result<Vec<Set>, Error> {
+    elements
+        .iter()
+        .try_fold(vec![0], |sets: Vec<Set>, element| product(&sets, &sets_of(element, exprs, context)?, element))
 }
 
-fn sets_of<'a>(element: &'a ast::Expr, exprs: &mut Vec<&'a ast::Expr>) -> Result<Vec<Set>, Error> {
+fn sets_of<'a>(
+    element: &'a ast::Expr,
+    exprs: &mut Vec<&'a ast::Expr>,
+    context: &CompileContext,
+) -> Result<Vec<Set>, Error> {
     let at = location_of(element);
     let call = match element {
-        ast::Expr::Nested(inner) => return sets_of(inner, exprs),
-        ast::Expr::Tuple(elements) => return sets_of_all(elements, exprs),
+        ast::Expr::Nested(inner) => return sets_of(inner, exprs, context),
+        ast::Expr::Tuple(elements) => return sets_of_all(elements, exprs, context),
         ast::Expr::Function(call) if is_set_list(element) => call,
         _ => {
             let index = exprs.iter().position(|other| *other == element).unwrap_or(exprs.len());
@@ -89,13 +103,13 @@ fn sets_of<'a>(element: &'a ast::Expr, exprs: &mut Vec<&'a ast::Expr>) -> Result
             return Ok(vec![1 << index]);
         }
     };
-    let (name, items) = (called_name(call), arguments(call, at)?);
+    let (name, items) = (called_name(call), arguments(call, at, context)?);
     if items.is_empty() || call.filter.is_some() || call.over.is_some() {
         return Err(Error::at(at, format!("invalid {name}")).expected(format!("{name} (a, (b, c), ...)")));
     }
     let mut sets: Vec<Set> = if name == "GROUPING SETS" { Vec::new() } else { vec![0] };
     for item in items {
-        match (name.as_str(), sets_of(item, exprs)?.as_slice()) {
+        match (name.as_str(), sets_of(item, exprs, context)?.as_slice()) {
             ("GROUPING SETS", listed) => sets.extend_from_slice(listed),
             ("ROLLUP", &[set]) => sets.insert(0, sets[0] | set),
             (_, &[set]) => sets = product(&sets, &[set, 0], element)?,

@@ -26,6 +26,7 @@ use super::query::Item;
 use super::scope::{Scope, TypedExpr};
 use super::session::DialectRules;
 use super::typer::{Resolver, RowResolver, compile_expr, location_of};
+use crate::compile::context::CompileContext;
 use crate::optimize::expressions::columns_of;
 use crate::sql::Error;
 use crate::sql::walk::called_name;
@@ -80,7 +81,7 @@ impl GroupResolver<'_> {
             return is_outer.then(|| typed.clone());
         };
         Some(TypedExpr::new(
-            super::postgresql::retyped(&typed.expr, Expr::Column(index)),
+            super::postgresql::retyped(&typed.expr, Expr::Column(index), &self.context()),
             self.keys[index].data_type.clone(),
         ))
     }
@@ -101,13 +102,14 @@ impl GroupResolver<'_> {
         if self.is_updating {
             aggregate = result::make_retractable(aggregate, name, self.scope.rules, at)?;
         }
-        finalizer.apply(self.result_column(aggregate), at)
+        finalizer.apply(self.result_column(aggregate), at, &self.context())
     }
 
     /// `GROUPING(a, b, ...)` has a bit for each argument, which is 1 if the row's set lacks that key.
     fn grouping(&self, call: &ast::Function, name: &str, at: Location) -> Result<TypedExpr, Error> {
+        let context = &self.context();
         self.scope.rules.corrections.require_extended_syntax(name, at)?;
-        let arguments = super::call::arguments(call, at)?;
+        let arguments = super::call::arguments(call, at, context)?;
         if !(1..32).contains(&arguments.len()) || call.filter.is_some() {
             return Err(Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("invalid arguments for {name}"))
                 .expected("1 to 31 keys of GROUP BY"));
@@ -190,6 +192,10 @@ impl Resolver for GroupResolver<'_> {
         self.scope.rules
     }
 
+    fn context(&self) -> CompileContext {
+        self.scope.context.clone()
+    }
+
     fn compile_whole(&mut self, expr: &ast::Expr) -> Result<Option<TypedExpr>, Error> {
         // In ksqlDB GROUP BY 1 groups by the constant, so SELECT 1 refers to the key.
         let is_constant = matches!(expr, ast::Expr::Value(_)) && !self.rules().selects_constant_keys;
@@ -268,7 +274,7 @@ impl Resolver for GroupResolver<'_> {
             Some(Kind::Grouping) => self.grouping(call, name, at),
             Some(Kind::Percentile { .. }) if let Some(calls) = syntax::split_fractions(call) => {
                 let results = calls.iter().map(|call| self.aggregate(call, name, at)).collect::<Result<_, _>>()?;
-                let (results, data_type) = super::coerce::unify(results, at)?;
+                let (results, data_type) = super::coerce::unify(results, at, &self.context())?;
                 let first = results.first().cloned().ok_or_else(|| Error::at(at, format!("{name} has no fraction")))?;
                 let without_rows = (Expr::IsNull(first.into()), Expr::Literal(Value::Null));
                 let array = Expr::Case(vec![without_rows], Expr::Array(results).into());

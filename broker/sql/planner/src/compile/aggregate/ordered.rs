@@ -108,7 +108,7 @@ impl CallCompiler<'_> {
         }
         if keys.is_empty() && !is_distinct && !self.has_window_order && !self.name.ends_with("_BY_OFFSET") {
             if self.scope.has_lost_order {
-                crate::compile::notices::add(Notice::warning(
+                self.scope.context.note(Notice::warning(
                     Code::Semantics,
                     format!(
                         "a join or UNNEST loses the order of a subquery: write ORDER BY after the arguments of {}.",
@@ -121,6 +121,7 @@ impl CallCompiler<'_> {
                 crate::compile::conventions::warn(
                     &format!("{} ignores the order of its subquery", self.name),
                     "write ORDER BY after its arguments",
+                    &self.scope.context,
                 );
             }
         }
@@ -211,7 +212,7 @@ impl CallCompiler<'_> {
         let is_descending = self.take_ordered_set()?;
         let usage = format!("value, fraction) or {}(fraction) WITHIN GROUP (ORDER BY value", self.name);
         let [value, fraction] = self.exact_arguments(&usage)?;
-        crate::compile::parameters::infer_as(&fraction.expr, &Type::Double);
+        crate::compile::parameters::infer_as(&fraction.expr, &Type::Double, &self.scope.context);
         let fraction = self.constant(&fraction, "fraction")?.as_double().filter(|it| (0.0..=1.0).contains(it));
         let mut fraction = fraction
             .ok_or_else(|| Error::at(self.at, format!("invalid fraction for {}", self.name)).expected("0 to 1"))?;

@@ -121,10 +121,13 @@ impl CallCompiler<'_> {
                 let (value, result_type) = coerce_and_infer_type(function, self.name, value, rules, self.at)?;
                 let is_numeric = numeric.is_some() && result_type == Type::Double;
                 if is_numeric {
-                    crate::compile::postgresql::note(&format!(
-                        "{} of a NUMERIC with more than {EXACT_VARIANCE_SCALE_MAX} places has the precision of a double, and {SCALE} places: ROUND its argument",
-                        self.name
-                    ));
+                    crate::compile::postgresql::note(
+                        &format!(
+                            "{} of a NUMERIC with more than {EXACT_VARIANCE_SCALE_MAX} places has the precision of a double, and {SCALE} places: ROUND its argument",
+                            self.name
+                        ),
+                        &self.scope.context,
+                    );
                 }
                 return Ok((statistic, value, if is_numeric { Type::Decimal(DIGITS_MAX, SCALE) } else { result_type }));
             }

@@ -83,7 +83,10 @@ impl Inputs<'_> {
     }
 
     fn integer(&self, expr: &ast::Expr) -> Result<TypedExpr, Error> {
-        Ok(TypedExpr::new(coerce(self.compile(expr)?, &Type::BigInt, location_of(expr))?, Type::BigInt))
+        Ok(TypedExpr::new(
+            coerce(self.compile(expr)?, &Type::BigInt, location_of(expr), &self.scope.context)?,
+            Type::BigInt,
+        ))
     }
 
     fn aggregate(
@@ -93,7 +96,7 @@ impl Inputs<'_> {
         frame: WindowFrame,
         at: Location,
     ) -> Result<CompiledCall, Error> {
-        conventions::check_name(name, function, self.scope.rules);
+        conventions::check_name(name, function, self.scope.rules, &self.scope.context);
         let (mut aggregate, finalizer) = aggregate_call(self.scope, function, name, at)?;
         let mut argument = match aggregate.argument.take() {
             Some(argument) => TypedExpr::new(argument, aggregate.argument_type.clone()),
@@ -111,37 +114,43 @@ impl Inputs<'_> {
             filter: filter.map(|filter| self.add("filter", TypedExpr::new(filter, Type::Boolean))),
             frame: Some(frame),
         };
-        Ok((call, data_type.clone(), finalizer.apply(TypedExpr::new(Expr::Column(0), data_type), at)?))
+        Ok((
+            call,
+            data_type.clone(),
+            finalizer.apply(TypedExpr::new(Expr::Column(0), data_type), at, &self.scope.context)?,
+        ))
     }
 
     /// The value, offset and default of `LAG` or `LEAD`.
     fn neighbor_arguments(&self, arguments: &[&ast::Expr], at: Location) -> Result<Vec<TypedExpr>, Error> {
+        let context = &self.scope.context;
         let value = self.compile(arguments[0])?;
         let one = TypedExpr::new(Expr::Literal(Value::Int(1)), Type::BigInt);
         let offset = arguments.get(1).map_or(Ok(one), |offset| self.integer(offset))?;
         let default = arguments.get(2).map_or(Ok(TypedExpr::new(NULL, Type::Null)), |default| self.compile(default))?;
         let mut both = [value, default];
         postgresql::align(&mut both, &RowResolver(self.scope), at)?;
-        crate::compile::strict::align(&mut both, self.scope.rules);
+        crate::compile::strict::align(&mut both, self.scope.rules, context);
         let [value, default] = both;
         let (default, data_type) = match common_type(&value.data_type, &default.data_type) {
             None if default.expr.is_constant() => (
-                Expr::Literal(eval_constant(arguments[2], &value.data_type, self.scope.rules)?),
+                Expr::Literal(eval_constant(arguments[2], &value.data_type, self.scope.rules, context)?),
                 value.data_type.clone(),
             ),
             common => {
                 let data_type = common.unwrap_or_else(|| value.data_type.clone());
-                (coerce(default, &data_type, at)?, data_type)
+                (coerce(default, &data_type, at, context)?, data_type)
             }
         };
         Ok(vec![
-            TypedExpr::new(coerce(value, &data_type, at)?, data_type.clone()),
+            TypedExpr::new(coerce(value, &data_type, at, context)?, data_type.clone()),
             offset,
             TypedExpr::new(default, data_type),
         ])
     }
 
     fn call(&mut self, written: &ast::Function, frame: WindowFrame, at: Location) -> Result<CompiledCall, Error> {
+        let context = &self.scope.context;
         use WindowFunction::{CumeDist, DenseRank, Lag, Lead, NthValue, Ntile, PercentRank, Rank, RowNumber};
         let name = called_name(written);
         if is_aggregate(&name) {
@@ -156,7 +165,7 @@ impl Inputs<'_> {
             return Err(error.suggest(&name, FUNCTIONS.iter().map(|(name, ..)| *name)));
         };
         let (ignores_nulls, plain) = split_null_treatment(written);
-        let arguments = call::arguments(&plain, at)?;
+        let arguments = call::arguments(&plain, at, context)?;
         let (values, data_type) = match (function, arguments.len(), ignores_nulls) {
             (RowNumber | Rank | DenseRank, 0, false) => (Vec::new(), Some(Type::BigInt)),
             (PercentRank | CumeDist, 0, false) => (Vec::new(), Some(Type::Double)),
@@ -173,7 +182,9 @@ impl Inputs<'_> {
         };
         let data_type = data_type.unwrap_or_else(|| values[0].data_type.clone());
         let original = match function {
-            Lag | Lead => postgresql::representative(&[values[0].expr.clone(), values[2].expr.clone()], &data_type),
+            Lag | Lead => {
+                postgresql::representative(&[values[0].expr.clone(), values[2].expr.clone()], &data_type, context)
+            }
             NthValue => values[0].expr.clone(),
             _ => NULL,
         };
@@ -184,7 +195,11 @@ impl Inputs<'_> {
             filter: has_value.map(|has_value| self.add("filter", has_value)),
             frame: (*function == NthValue).then_some(frame),
         };
-        Ok((call, data_type.clone(), TypedExpr::new(postgresql::retyped(&original, Expr::Column(0)), data_type)))
+        Ok((
+            call,
+            data_type.clone(),
+            TypedExpr::new(postgresql::retyped(&original, Expr::Column(0), context), data_type),
+        ))
     }
 }
 
@@ -219,7 +234,7 @@ impl Binder<'_> {
                 }
             };
             if counts_rows && spec.order_by.is_empty() && input.scope.has_lost_order {
-                crate::compile::notices::add(Notice::warning(
+                self.context.note(Notice::warning(
                     Code::Semantics,
                     "a join or UNNEST loses the order of a subquery: write ORDER BY in OVER.",
                 ));

@@ -289,7 +289,7 @@ impl Binder<'_> {
         }
         all.iter_mut()
             .zip(columns)
-            .for_each(|(it, column)| it.expr = postgresql::retyped(&it.expr, Expr::Column(column)));
+            .for_each(|(it, column)| it.expr = postgresql::retyped(&it.expr, Expr::Column(column), self.context));
         relation.record.key = all.split_off(selected_count);
         let named = |field: Field| (field.name, TypedExpr::new(field.expr, field.data_type));
         // The row's time and window can be read even if they were not selected.
@@ -299,7 +299,7 @@ impl Binder<'_> {
         let record_time = relation.time.processing.first().copied();
         let declared = all.into_iter().map(named).collect();
         let has_lost_order = relation.scope.has_lost_order && !keeps_order;
-        relation.scope = Scope::of_columns(relation.scope.rules, declared, hidden, record_time);
+        relation.scope = Scope::of_columns(relation.scope.rules, declared, hidden, record_time, self.context);
         relation.scope.row_order = row_order;
         relation.scope.has_lost_order = has_lost_order;
         relation.lenient_from = None;
@@ -316,7 +316,7 @@ impl Binder<'_> {
         });
         let mut columns = self.append(relation, &fields)?.into_iter();
         relation.scope.for_each_value(&mut |_, value| {
-            value.expr = postgresql::retyped(&value.expr, columns.next().map_or(NULL, Expr::Column))
+            value.expr = postgresql::retyped(&value.expr, columns.next().map_or(NULL, Expr::Column), self.context)
         });
         Ok(())
     }

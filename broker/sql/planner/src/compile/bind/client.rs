@@ -5,6 +5,7 @@ use super::insert::with_lookup_fallback;
 use super::relation::Selection;
 use super::{Binder, Changes};
 use crate::compile::catalog::{Catalog, Dialect, SourceKind};
+use crate::compile::context::CompileContext;
 use crate::compile::grouped::is_grouped;
 use crate::compile::postgresql;
 use crate::compile::scope::Scope;
@@ -16,7 +17,12 @@ use leat_plan::graph::{FatalRows, NodeKind, SortKey};
 use leat_plan::{Field, StartPosition};
 
 /// Whether a query is served from the state of one table.
-pub(in crate::compile) fn is_pull_query(query: &Query, catalog: &Catalog, session: &Session) -> bool {
+pub(in crate::compile) fn is_pull_query(
+    query: &Query,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> bool {
     let has_other_clause = query.emit.is_some()
         || query.start.is_some()
         || query.select.having.is_some()
@@ -24,7 +30,7 @@ pub(in crate::compile) fn is_pull_query(query: &Query, catalog: &Catalog, sessio
     let is_plain = !has_other_clause && !has_unnest(query) && !has_hints(query, session);
     projected_source(query, catalog).filter(|_| is_plain).is_some_and(|source| {
         let has_topic = source.view.as_ref().is_none_or(|view| view.is_materialized() || !query.min_offsets.is_empty());
-        let (scope, conditions) = (Scope::new(source, None, session), Vec::from_iter(&query.select.selection));
+        let (scope, conditions) = (Scope::new(source, None, session, context), Vec::from_iter(&query.select.selection));
         let needs_binder = !matches!(super::aliases::expand(query, &conditions, &scope), Ok(None))
             || super::expressions(query).any(|it| super::random::has_pending(it, &scope))
             || !super::set_functions::selected_calls(query, scope.rules).is_empty();
@@ -45,16 +51,17 @@ pub(in crate::compile) fn client_query(
     catalog: &Catalog,
     session: &Session,
     reads_existing_rows: bool,
+    context: &CompileContext,
 ) -> Result<Compiled, Error> {
     if matches!(query.start, Some(StartPosition::Savepoint(_))) {
         return Err(savepoint_error(query));
     }
-    if crate::compile::parameters::has_binding(&crate::sql::Binding::Generic) {
+    if crate::compile::parameters::has_binding(&crate::sql::Binding::Generic, context) {
         return Err(Error::unsupported(query.at, "the plan of this query depends on its parameters"));
     }
     let mut query = query.clone();
     if session.has_postgres_client() {
-        postgresql::select_exact_intervals(&mut query);
+        postgresql::select_exact_intervals(&mut query, context);
     }
     // A limit without an order only ends the query.
     let only_ends = query.order_by.is_empty() && query.offset == 0 && (query.limit.is_none() || query.fetch.is_none());
@@ -67,7 +74,7 @@ pub(in crate::compile) fn client_query(
         && !retracts_all
         && query.emit.is_some()
         && source.is_some_and(|source| source.view.is_none() && !source.has_change_events());
-    let (mut binder, mut selection) = bind_query(&query, catalog, session, copies_records)?;
+    let (mut binder, mut selection) = bind_query(&query, catalog, session, copies_records, context)?;
     let is_analyzed = session.is_analyzed();
     if limit != Some(0)
         && !is_analyzed
@@ -95,7 +102,7 @@ pub(in crate::compile) fn client_query(
     binder.keeps_event_time |= is_stream_snapshot;
 
     let mut all = fields.selected();
-    all.iter().for_each(|field| postgresql::note_interval(field, relation.scope.rules));
+    all.iter().for_each(|field| postgresql::note_interval(field, relation.scope.rules, context));
     let columns = all
         .iter()
         .map(|field| (postgresql::result_name(&field.name, relation.scope.rules), field.data_type.clone()))
@@ -103,7 +110,10 @@ pub(in crate::compile) fn client_query(
     let lineage = binder.lineage(relation.node);
     let result_types = all.iter().map(|field| postgresql::result_type(field, &lineage)).collect();
     let result_key = |key: &SortKey| {
-        Some(SortKey { column: all.iter().position(|field| postgresql::is_column(&field.expr, key.column))?, ..*key })
+        Some(SortKey {
+            column: all.iter().position(|field| postgresql::is_column(&field.expr, key.column, context))?,
+            ..*key
+        })
     };
     let client_order = order_by.iter().filter(|_| retracts_all && !is_bounded).map_while(result_key).collect();
     let mut order = Vec::new();
@@ -166,11 +176,12 @@ fn bind_query<'a>(
     catalog: &'a Catalog,
     session: &'a Session,
     copies_records: bool,
+    context: &'a CompileContext,
 ) -> Result<(Binder<'a>, Selection), Error> {
     let bind = |is_batch| {
         with_lookup_fallback(query, Changes::Allowed, |changes| {
-            let mut binder = Binder { is_batch, ..Binder::new(catalog, session, copies_records) };
-            let selection = binder.query(query, binder.context(changes))?;
+            let mut binder = Binder { is_batch, ..Binder::new(catalog, session, copies_records, context) };
+            let selection = binder.query(query, binder.outermost(changes))?;
             Ok((binder, selection))
         })
     };

@@ -6,6 +6,7 @@ use super::relation::{Record, Selection, column_of};
 use super::sink::{copies_records, holds_null_key};
 use super::{Binder, Changes, PlainWindow};
 use crate::compile::catalog::{Catalog, Definition};
+use crate::compile::context::CompileContext;
 use crate::compile::grouped::is_grouped;
 use crate::compile::output::topic_definition;
 use crate::compile::session::{MATERIALIZED_SETTING, Session};
@@ -20,9 +21,14 @@ use leat_plan::graph::NodeKind;
 use leat_plan::{Field, Format, KeyWindowKind, Output, StartPosition};
 use std::sync::Arc;
 
-pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
+pub(in crate::compile) fn create(
+    create: &CreateAs,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<Compiled, Error> {
     if create.is_materialized_view {
-        return super::materialized_view::create(create, catalog, session);
+        return super::materialized_view::create(create, catalog, session, context);
     }
     let (already_exists, replaces) = existing(&create.name, create.if_not_exists, create.or_replace, catalog)?;
     let query = &create.query;
@@ -42,28 +48,28 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
     };
     if has_pipeline
         && create.columns.is_empty()
-        && let Some(mut window) = PlainWindow::bind(query, catalog, session)
+        && let Some(mut window) = PlainWindow::bind(query, catalog, session, context)
         && !(session.corrections().hides_keys && window.has_shadowed_key())
     {
         let definition =
-            Definition { view: view(vec![window.source.clone()]), ..window.define_output(create, session)? };
+            Definition { view: view(vec![window.source.clone()]), ..window.define_output(create, session, context)? };
         let (plan, notices) = legacy::window_plan(window, session);
         return Ok(Compiled { action: action(plan, definition), notices });
     }
     let missing_key = if has_pipeline { MissingKey::Refused } else { MissingKey::Allowed };
     let bound = super::insert::with_lookup_fallback(query, Changes::Allowed, |changes| {
-        bind(create, catalog, session, changes, missing_key)
+        bind(create, catalog, session, changes, missing_key, context)
     });
     // Each reader of a view brings its own current time; any time gives the same columns.
     let batch_session = session.clone().at_time(0);
     // A hidden key comes last, so that a statement of an earlier release keeps its lookup.
     let (mut binder, mut selection) = match bound {
         Err(_) if has_pipeline && session.corrections().hides_keys => {
-            bind(create, catalog, session, Changes::Allowed, MissingKey::Hidden)?
+            bind(create, catalog, session, Changes::Allowed, MissingKey::Hidden, context)?
         }
         // Batch queries and materialized views can read a view that no continuous query can.
         Err(error) if session.corrections().has_batch_views => {
-            let (mut binder, selection) = bind_for_batch(create, catalog, &batch_session)?;
+            let (mut binder, selection) = bind_for_batch(create, catalog, &batch_session, context)?;
             binder.notice(Notice::new(
                 Code::Topic,
                 format!("The view cannot have a topic or be read with EMIT: {}.", error.message),
@@ -115,9 +121,10 @@ fn bind_for_batch<'a>(
     create: &CreateAs,
     catalog: &'a Catalog,
     session: &'a Session,
+    context: &'a CompileContext,
 ) -> Result<(Binder<'a>, Selection), Error> {
-    let mut binder = Binder { is_batch: true, ..Binder::new(catalog, session, false) };
-    let mut selection = binder.query(&create.query, binder.context(Changes::Allowed))?;
+    let mut binder = Binder { is_batch: true, ..Binder::new(catalog, session, false, context) };
+    let mut selection = binder.query(&create.query, binder.outermost(Changes::Allowed))?;
     rename_columns(create, session, &mut selection)?;
     selection.relation.record.is_key_unique = true;
     Ok((binder, selection))
@@ -139,6 +146,7 @@ fn bind<'a>(
     session: &'a Session,
     changes: Changes,
     missing_key: MissingKey,
+    context: &'a CompileContext,
 ) -> Result<(Binder<'a>, Selection), Error> {
     let (query, at) = (&*create.query, create.name.at);
     let is_stream = create.kind == ObjectKind::Stream;
@@ -146,8 +154,8 @@ fn bind<'a>(
     let loses_key = !query.partition_by.is_empty() || has_unnest(query);
     let copies =
         projected_source(query, catalog).is_some_and(|source| copies_records(query, source, is_stream || loses_key));
-    let mut binder = Binder::new(catalog, session, copies);
-    let mut selection = binder.query(query, binder.context(if is_stream { Changes::Refused } else { changes }))?;
+    let mut binder = Binder::new(catalog, session, copies, context);
+    let mut selection = binder.query(query, binder.outermost(if is_stream { Changes::Refused } else { changes }))?;
     if !is_stream
         && session.corrections().has_batch_views
         && !selection.is_limited
@@ -221,7 +229,11 @@ impl Binder<'_> {
 
     /// Makes the key of the results one that identifies them. Returns false if there is none.
     pub(super) fn choose_unique_key(&mut self, selection: &mut Selection) -> Result<bool, Error> {
-        selection.fields.selected().iter().for_each(crate::compile::postgresql::note_stored);
+        selection
+            .fields
+            .selected()
+            .iter()
+            .for_each(|field| crate::compile::postgresql::note_stored(field, self.context));
         if selection.relation.record.is_key_unique {
             return Ok(true);
         }
@@ -269,7 +281,8 @@ impl Binder<'_> {
             output.key_format = Format::Json;
         }
         let window = record.window_bounds().map(|_| ResultWindow { kind: self.only_window_kind() });
-        let replicas = configure_output(create, source, &mut output, all, window, self.session, &mut self.notices)?;
+        let replicas =
+            configure_output(create, source, &mut output, all, window, self.session, &mut self.notices, self.context)?;
         output.unwrapped.key &= !(has_nullable_key && output.key_format == Format::Json);
         let orders_rows = |kind: &NodeKind| matches!(kind, NodeKind::Aggregate(_) | NodeKind::Over(_));
         let is_ordered = self.graph.nodes.iter().any(|node| orders_rows(&node.kind));

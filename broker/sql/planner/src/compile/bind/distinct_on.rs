@@ -39,7 +39,8 @@ impl Binder<'_> {
                 let is_unused = |name: &String| keys.iter().chain(&fields.selected()).all(|other| other.name != *name);
                 let name = implicit_name(expr, cx.session).filter(is_unused);
                 let name = name.unwrap_or_else(|| cx.session.generated_name(&format!("key_{}", keys.len())));
-                let selected = fields.selected().into_iter().find(|field| is_column(&field.expr, key.column));
+                let selected =
+                    fields.selected().into_iter().find(|field| is_column(&field.expr, key.column, self.context));
                 let expr = selected.map_or(Expr::Column(key.column), |field| field.expr);
                 keys.push(Field { name, expr, ..self.field(&input, key.column) });
                 partition.push(key.column);
@@ -60,7 +61,7 @@ impl Binder<'_> {
                 let all = fields.key.iter_mut().chain(&mut fields.value);
                 if keys.iter().all(|key| key.expr != field.expr) {
                     all.filter(|it| it.expr == field.expr)
-                        .for_each(|it| it.expr = retyped(&field.expr, Expr::Column(column)));
+                        .for_each(|it| it.expr = retyped(&field.expr, Expr::Column(column), self.context));
                 }
                 rank.order.push(SortKey::ascending(column));
             }

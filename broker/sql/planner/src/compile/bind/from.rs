@@ -166,7 +166,7 @@ impl<'a> Binder<'a> {
                 // The alias hides the names of the joined tables.
                 let columns: Vec<_> = joined.scope.declared_columns().map(|(_, column)| column.clone()).collect();
                 let has_lost_order = joined.scope.has_lost_order;
-                joined.scope = Scope::of_columns(joined.scope.rules, columns, Vec::new(), None);
+                joined.scope = Scope::of_columns(joined.scope.rules, columns, Vec::new(), None, self.context);
                 joined.scope.is_aliased_join = true;
                 joined.scope.has_lost_order = has_lost_order;
                 (joined, None)
@@ -313,7 +313,7 @@ impl<'a> Binder<'a> {
     fn view(&mut self, view: &View, cx: Context<'_>) -> Result<Relation, Error> {
         let reader = cx.session;
         let session = view.session.with_time_of(reader);
-        let _functions = crate::compile::user_function::enter(&session)?;
+        let _functions = crate::compile::user_function::enter(&session, self.context)?;
         let cx = Context {
             session: &session,
             view_inputs: Some(&view.inputs),

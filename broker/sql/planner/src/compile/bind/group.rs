@@ -7,6 +7,7 @@ use super::time::{Time, WindowColumns};
 use super::{Binder, Context};
 use crate::compile::aggregate::{is_aggregate, needs_final_rows, window_time};
 use crate::compile::catalog::SourceKind;
+use crate::compile::context::CompileContext;
 use crate::compile::fields::ResultFields;
 use crate::compile::grouped::{Grouping, compile_aggregate, keeps_empty_groups, wait_for_session_end};
 use crate::compile::postgresql;
@@ -241,7 +242,7 @@ impl Binder<'_> {
         }
         groups.record.key.clone_from(&fields.key);
         let mut selection = Selection::new(groups, fields);
-        selection.relation.scope = group_scope(&selection, &late.indexes);
+        selection.relation.scope = group_scope(&selection, &late.indexes, self.context);
         if rules.corrections.decorrelates_subqueries {
             selection.relation.scope.set_grouped_rows(row_scope, &keys);
         }
@@ -282,7 +283,7 @@ impl Binder<'_> {
         let (window, key_columns) = (aggregate.window.clone(), aggregate.keys.clone());
         let is_final = window.is_some().then_some(columns.len() - 1);
         let node = self.add(NodeKind::Aggregate(Box::new(aggregate)), vec![input.node], columns)?;
-        let mut groups = Relation::new(node, Scope::empty(rules), input.scan);
+        let mut groups = Relation::new(node, Scope::empty(rules, self.context), input.scan);
         let key_of = |column: usize| key_columns.iter().position(|&key| key == column);
         if let Some(window) = &window {
             self.windowed_aggregate_count += 1;
@@ -316,7 +317,7 @@ impl Binder<'_> {
         if input.scope.rules.has_postgres_types {
             let lineage = self.lineage(input.node);
             for key in keys.map(|column| self.field(input, column)) {
-                postgresql::json::note_text_equality(&lineage.expr(&key.expr).refine(&key.data_type));
+                postgresql::json::note_text_equality(&lineage.expr(&key.expr).refine(&key.data_type), self.context);
             }
         }
     }
@@ -344,7 +345,8 @@ impl Binder<'_> {
     pub(super) fn select_distinct(&mut self, query: &Query, mut selection: Selection) -> Result<Selection, Error> {
         let selected = selection.fields.selected();
         for (key, order) in selection.order_by.iter_mut().zip(&query.order_by) {
-            let position = selected.iter().position(|field| postgresql::is_column(&field.expr, key.column));
+            let position =
+                selected.iter().position(|field| postgresql::is_column(&field.expr, key.column, self.context));
             let at = location_of(&order.expr);
             key.column = position.ok_or_else(|| {
                 Error::of(SqlState::INVALID_COLUMN_REFERENCE, at, "with DISTINCT, ORDER BY must name a selected column")
@@ -358,7 +360,7 @@ impl Binder<'_> {
         }
         let mut fields = ResultFields::new(Vec::new());
         for (column, field) in selected.into_iter().enumerate() {
-            let expr = postgresql::retyped(&field.expr, Expr::Column(column));
+            let expr = postgresql::retyped(&field.expr, Expr::Column(column), self.context);
             fields.add_to_value(&field.name, TypedExpr::new(expr, field.data_type));
         }
         Ok(Selection { relation, fields, ..selection })
@@ -412,11 +414,11 @@ fn split_late<'q: 'n, 'n>(
 }
 
 /// The names that are visible after the aggregation: those of the results and of the key.
-fn group_scope(groups: &Selection, late_indexes: &[usize]) -> Scope {
+fn group_scope(groups: &Selection, late_indexes: &[usize], context: &CompileContext) -> Scope {
     let selected = groups.fields.selected().into_iter().enumerate();
     let early = selected.filter(|(index, _)| !late_indexes.contains(index)).map(|(_, field)| field);
     let columns = early.chain(groups.fields.key.clone()).map(|it| (it.name, TypedExpr::new(it.expr, it.data_type)));
-    Scope::of_columns(groups.relation.scope.rules, Vec::new(), columns.collect(), None)
+    Scope::of_columns(groups.relation.scope.rules, Vec::new(), columns.collect(), None, context)
 }
 
 /// Replaces the expression of `window_time` by its column, which is a time attribute.

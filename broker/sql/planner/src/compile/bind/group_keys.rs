@@ -8,6 +8,7 @@ use super::set_functions::selected_calls;
 use super::subquery::is_subquery;
 use super::unnest::is_explode;
 use crate::compile::aggregate::is_set_list;
+use crate::compile::context::CompileContext;
 use crate::compile::postgresql::retyped;
 use crate::compile::query::{Item, ItemValue};
 use crate::compile::scope::Scope;
@@ -30,7 +31,7 @@ pub(super) fn resolve_all(query: &mut Query) -> Result<(), Error> {
 
 /// The query without its keys, if all are constant. It then has a result even without input.
 pub(super) fn without_constants(query: &Query, scope: &Scope) -> Option<Box<Query>> {
-    let no_columns = Scope::empty(scope.rules);
+    let no_columns = Scope::empty(scope.rules, &scope.context);
     let is_name = |expr: &Expr| matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
     // A name can also be a unit of time, or the parameter of a lambda.
     let is_constant = |key: &Expr| match compile_expr(key, &mut RowResolver(&no_columns)) {
@@ -108,7 +109,7 @@ pub(super) fn resolve_by_items(
 
 /// Keys are recognized by their expressions. Two columns of a subquery can have the same one, but a
 /// grouping set can lack just one of them, so each gets an equivalent expression of its own.
-pub(super) fn separate_copies(query: &Query, scope: &mut Scope) {
+pub(super) fn separate_copies(query: &Query, scope: &mut Scope, context: &CompileContext) {
     if !group_by(query).iter().any(is_set_list) {
         return;
     }
@@ -131,7 +132,7 @@ pub(super) fn separate_copies(query: &Query, scope: &mut Scope) {
         }
         let copies = keys.iter().take_while(|other| **other != key).filter(|other| other.1 == key.1).count();
         if copies > 0 {
-            value.expr = retyped(&value.expr, leat_values::expr::Expr::Coalesce(vec![key.1; copies + 1]));
+            value.expr = retyped(&value.expr, leat_values::expr::Expr::Coalesce(vec![key.1; copies + 1]), context);
         }
     });
 }

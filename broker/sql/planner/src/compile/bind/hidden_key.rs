@@ -64,7 +64,7 @@ impl Binder<'_> {
         let columns = self.append(&mut input, &selected)?;
         let mut fields = ResultFields::new(Vec::new());
         for (field, column) in selected.into_iter().zip(columns) {
-            crate::compile::postgresql::note_stored(&field);
+            crate::compile::postgresql::note_stored(&field, self.context);
             fields.add_to_value(&field.name, TypedExpr::new(Expr::Column(column), field.data_type));
         }
         let hash = self.append_one(&mut input, &hidden_name(0), row_hash(&fields.value)?, Type::String)?;

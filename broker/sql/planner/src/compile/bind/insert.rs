@@ -6,6 +6,7 @@ use super::sink::copies_records;
 use super::{Binder, Changes, PlainWindow};
 use crate::compile::catalog::{Catalog, Definition, Dialect, SourceKind};
 use crate::compile::coerce::coerce_narrowing;
+use crate::compile::context::CompileContext;
 use crate::compile::insert::resolve_target;
 use crate::compile::insert_select::{match_by_name, match_by_position, set_target};
 use crate::compile::session::Session;
@@ -23,6 +24,7 @@ pub(in crate::compile) fn insert(
     query: &Query,
     catalog: &Catalog,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<Compiled, Error> {
     let target = resolve_target(into, catalog)?;
     if query.limit.is_none()
@@ -30,8 +32,8 @@ pub(in crate::compile) fn insert(
         && !target.is_changelog()
         && target.connector.is_none()
         && target.row_checks().is_empty()
-        && let Some(window) = PlainWindow::bind(query, catalog, session)
-        && let Some(window) = window.with_target(target, columns, session)
+        && let Some(window) = PlainWindow::bind(query, catalog, session, context)
+        && let Some(window) = window.with_target(target, columns, session, context)
     {
         let (plan, notices) = legacy::window_plan(window, session);
         return Ok(Compiled { action: Action::Insert { plan, into: target.name.clone() }, notices });
@@ -43,8 +45,8 @@ pub(in crate::compile) fn insert(
     let copies = source.is_some_and(|source| copies_records(query, source, takes_versions));
     let changes = if is_stream { Changes::Refused } else { Changes::Expected };
     let (mut binder, selection) = with_lookup_fallback(query, changes, |changes| {
-        let mut binder = Binder::new(catalog, session, copies);
-        let selection = binder.query(query, binder.context(changes))?;
+        let mut binder = Binder::new(catalog, session, copies, context);
+        let selection = binder.query(query, binder.outermost(changes))?;
         Ok((binder, selection))
     })?;
     let mut selection = binder.sort_unbounded(query, selection)?;
@@ -57,7 +59,7 @@ pub(in crate::compile) fn insert(
     set_target(&mut output, target, session);
     binder.compute_lenient_fields(&mut selection)?;
     binder.assign_zones(&mut selection, target, columns, query)?;
-    match_columns(&mut selection, target, columns, query, session)?;
+    match_columns(&mut selection, target, columns, query, session, context)?;
     binder.filter(&mut selection.relation, target.field_checks(&selection.fields.key, &selection.fields.value))?;
     if accepts_changes && !binder.is_flat {
         binder.require_record_key(&mut selection, &output)?;
@@ -147,6 +149,7 @@ fn match_columns(
     columns: &[Identifier],
     query: &Query,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<(), Error> {
     let selected = selection.fields.selected();
     selection.select_join_key();
@@ -155,14 +158,14 @@ fn match_columns(
     let rules = relation.scope.rules;
     let convert = if rules.is_strict { crate::compile::strict::assign } else { coerce_narrowing };
     let assign = |value, to: &Type, at| {
-        let mut value = crate::compile::time::round_literal(value, to, rules, at)?;
+        let mut value = crate::compile::time::round_literal(value, to, rules, at, context)?;
         // PostgreSQL assigns any number to an integer column, such as the `numeric` sum of a `bigint`.
         if rules.has_postgres_types
             && matches!((&value.data_type, to), (Type::Decimal(..) | Type::Double, Type::Integer | Type::BigInt))
         {
-            value = crate::compile::postgresql::cast(value, &to.clone().into(), false, rules, at)?;
+            value = crate::compile::postgresql::cast(value, &to.clone().into(), false, rules, at, context)?;
         }
-        convert(value, to, at)
+        convert(value, to, at, context)
     };
     if columns.is_empty() && !session.rules(target.dialect).inserts_by_position {
         // ksqlDB matches columns by name, and the results keep their key.

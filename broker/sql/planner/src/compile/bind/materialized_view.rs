@@ -10,6 +10,7 @@ use super::sink::writes_null_as_default;
 use super::time::Time;
 use super::{Binder, Changes, STATEMENT};
 use crate::compile::catalog::{Catalog, Definition, HIDDEN_KEY_PREFIX, is_hidden_column};
+use crate::compile::context::CompileContext;
 use crate::compile::session::Session;
 use crate::compile::statement::{check_no_limit, existing};
 use crate::compile::{Action, Compiled, ResultPosition};
@@ -38,7 +39,12 @@ pub(super) fn keep_open(window: &mut AggregateWindow) {
     (window.grace_ms, window.is_grace_explicit) = (ENDLESS_GRACE_MS, true);
 }
 
-pub(super) fn create(create: &CreateAs, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
+pub(super) fn create(
+    create: &CreateAs,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<Compiled, Error> {
     let (already_exists, replaces) = existing(&create.name, create.if_not_exists, create.or_replace, catalog)?;
     if let Some(option) = create.settings.iter().find(|it| REFUSED_OPTIONS.contains(&it.name.as_str())) {
         return Err(not_maintainable(option.at, &format!("a table with the option {}", option.name)));
@@ -46,8 +52,8 @@ pub(super) fn create(create: &CreateAs, catalog: &Catalog, session: &Session) ->
     if create.query.order_by.is_empty() {
         check_no_limit(&create.query)?;
     }
-    let mut binder = Binder { is_materialized_view: true, ..Binder::new(catalog, session, false) };
-    let mut selection = binder.query(&create.query, binder.context(Changes::Expected))?;
+    let mut binder = Binder { is_materialized_view: true, ..Binder::new(catalog, session, false, context) };
+    let mut selection = binder.query(&create.query, binder.outermost(Changes::Expected))?;
     binder.ignore_order(&mut selection);
     rename_columns(create, session, &mut selection)?;
     if selection.fields.columns.iter().any(|column| is_hidden_column(&column.name)) {

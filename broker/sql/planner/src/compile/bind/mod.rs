@@ -71,6 +71,7 @@ use self::subquery::{Attempts, Enclosing};
 use super::catalog::{Catalog, Definition};
 use super::logical::lineage::Lineage;
 use super::session::Session;
+use crate::compile::context::CompileContext;
 use crate::notice::{Code, Notice};
 use crate::optimize::{self, Options};
 use crate::sql::{CommonTable, Error};
@@ -94,6 +95,7 @@ struct Binder<'a> {
     catalog: &'a Catalog,
     /// The statement's settings. A view has its own, in the [`Context`].
     session: &'a Session,
+    context: &'a CompileContext,
     graph: Graph,
     scans: Vec<ScanSite>,
     /// The definitions that the statement names.
@@ -183,10 +185,16 @@ enum Changes {
 impl<'a> Binder<'a> {
     /// With `copies_records`, the statement is a flat projection that handles each record of its
     /// source on its own: it forwards a ksqlDB stream's tombstones, and reads a table as a stream.
-    fn new(catalog: &'a Catalog, session: &'a Session, copies_records: bool) -> Binder<'a> {
+    fn new(
+        catalog: &'a Catalog,
+        session: &'a Session,
+        copies_records: bool,
+        context: &'a CompileContext,
+    ) -> Binder<'a> {
         Binder {
             catalog,
             session,
+            context,
             graph: Graph::default(),
             scans: Vec::new(),
             named: Vec::new(),
@@ -206,7 +214,7 @@ impl<'a> Binder<'a> {
     }
 
     /// The context of the statement's own query.
-    fn context(&self, changes: Changes) -> Context<'a> {
+    fn outermost(&self, changes: Changes) -> Context<'a> {
         Context {
             session: self.session,
             view_inputs: None,
@@ -285,7 +293,7 @@ impl<'a> Binder<'a> {
         };
         let graph = optimize::with_canonical_keys(graph, is_strict);
         let (graph, notices) = optimize::optimize_with(graph, &options)?;
-        notices.into_iter().for_each(super::notices::add);
+        notices.into_iter().for_each(|notice| self.context.note(notice));
         Ok(Graph { fails_on_rejection: options.fails_on_rejection, ..graph })
     }
 

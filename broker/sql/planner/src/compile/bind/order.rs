@@ -122,7 +122,7 @@ impl Binder<'_> {
                 .filter(|field| {
                     query.select.distinct.is_some() || postgresql::exact_digits(&field.expr, rules).is_none()
                 })
-                .for_each(|field| field.expr = postgresql::retyped(&value.expr, Expr::Column(column)));
+                .for_each(|field| field.expr = postgresql::retyped(&value.expr, Expr::Column(column), self.context));
             selection.order_by.push(sort_key(order, column, selection.relation.scope.rules)?);
         }
         Ok(())
@@ -167,7 +167,7 @@ impl Binder<'_> {
             self.match_copies(vec![(all, selected.clone()), (first, selected.clone())], JoinKind::Anti, cx)?;
         let mut fields = ResultFields::new(Vec::new());
         for (column, field) in selected.into_iter().enumerate() {
-            let expr = postgresql::retyped(&field.expr, Expr::Column(column));
+            let expr = postgresql::retyped(&field.expr, Expr::Column(column), self.context);
             fields.add_to_value(&field.name, TypedExpr::new(expr, field.data_type));
         }
         Ok(Selection { is_limited: true, ..Selection::new(relation, fields) })

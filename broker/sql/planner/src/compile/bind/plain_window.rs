@@ -6,6 +6,7 @@ use super::{check, hidden_key, sessions};
 use crate::compile::aggregate::window_time;
 use crate::compile::catalog::{Catalog, Definition, SourceKind};
 use crate::compile::chain::{self, Chain, Input};
+use crate::compile::context::CompileContext;
 use crate::compile::fields::selected;
 use crate::compile::grouped::{
     Grouping, check_descriptor, compile_aggregate, is_grouped, row_expressions, wait_for_session_end,
@@ -21,6 +22,7 @@ use crate::compile::statement::{ResultWindow, configure_output, savepoint_error}
 use crate::compile::typer::{RowResolver, condition};
 use crate::compile::windowed_source::key_window_kind;
 use crate::compile::{Compiled, ResultColumn, strict};
+use crate::notice::Notice;
 use crate::sql::{CreateAs, Error, Identifier, ObjectKind, Query};
 use leat_plan::graph::Graph;
 use leat_plan::{Aggregate, Emit, Field, Format, Output, Placement, Source, StartPosition, TombstonePolicy};
@@ -33,18 +35,23 @@ pub(in crate::compile) struct PlainWindow<'a> {
     pub(in crate::compile) aggregate: Aggregate,
     columns: Vec<ResultColumn>,
     pub(in crate::compile) output: Output,
-    pub(in crate::compile) notices: Vec<String>,
+    pub(in crate::compile) notices: Vec<Notice>,
 }
 
 impl<'a> PlainWindow<'a> {
     /// `None` if the query needs further operators, or has an error, which the binder then reports.
-    pub(super) fn bind(query: &'a Query, catalog: &'a Catalog, session: &Session) -> Option<PlainWindow<'a>> {
+    pub(super) fn bind(
+        query: &'a Query,
+        catalog: &'a Catalog,
+        session: &Session,
+        context: &CompileContext,
+    ) -> Option<PlainWindow<'a>> {
         let source = check::flat_source(query, catalog).filter(|source| is_plain_source(source, session))?;
         let flat = &query.with_window_clause();
         if !is_plain_query(flat, session) || sessions::regroups_sessions(query, session) {
             return None;
         }
-        let (scope, mut notices) = (scope_of(flat, source, session).ok()?, Vec::new());
+        let (scope, mut notices) = (scope_of(flat, source, session, context).ok()?, Vec::new());
         let filter = flat.select.selection.as_ref().map(|filter| condition(filter, &mut RowResolver(&scope)));
         let filter = filter.transpose().ok()?;
         let items = items(flat, &scope, session).ok()?;
@@ -58,7 +65,7 @@ impl<'a> PlainWindow<'a> {
             key.expr = strict::canonical(key.expr.clone(), &key.data_type, scope.rules);
         }
         let rules = session.rules(source.dialect);
-        let output = output_of(source, (&aggregate.key, &aggregate.value), true, Format::Json, rules);
+        let output = output_of(source, (&aggregate.key, &aggregate.value), true, Format::Json, rules, context);
         let mut input = Input { source: scanned(flat, source, session), explode: scope.exploded(), filter };
         let used = input.source.event_time.iter_mut().chain(&mut input.filter).chain(&mut input.explode);
         input.source.columns = prune(source, &mut Vec::from_iter(used.chain(row_expressions(&mut aggregate))));
@@ -71,13 +78,14 @@ impl<'a> PlainWindow<'a> {
         catalog: &'a Catalog,
         session: &Session,
         reads_existing_rows: bool,
+        context: &CompileContext,
     ) -> Option<PlainWindow<'a>> {
         let rules = session.rules(catalog.find(query.source()?)?.dialect);
         let is_suitable = match query.emit {
             None => rules.is_continuous_by_default && !session.is_batch_mode(),
             Some((emit, _)) => emit == Emit::Final || !session.retracts_all() || reads_existing_rows,
         };
-        if is_suitable { PlainWindow::bind(query, catalog, session) } else { None }
+        if is_suitable { PlainWindow::bind(query, catalog, session, context) } else { None }
     }
 
     /// The graph of a pipeline.
@@ -103,7 +111,12 @@ impl<'a> PlainWindow<'a> {
     }
 
     /// Writes the results to a new table, and returns its definition.
-    pub(super) fn define_output(&mut self, create: &CreateAs, session: &Session) -> Result<Definition, Error> {
+    pub(super) fn define_output(
+        &mut self,
+        create: &CreateAs,
+        session: &Session,
+        context: &CompileContext,
+    ) -> Result<Definition, Error> {
         if create.kind == ObjectKind::Stream {
             return Err(Error::at(create.name.at, "a SELECT that aggregates creates a TABLE"));
         }
@@ -111,7 +124,7 @@ impl<'a> PlainWindow<'a> {
         (output.is_table, output.placement) = (create.kind == ObjectKind::Table, Placement::GroupKey);
         let fields = (aggregate.key.as_slice(), aggregate.value.as_slice());
         let window = Some(ResultWindow { kind: key_window_kind(&aggregate.window) });
-        let replicas = configure_output(create, source, output, fields, window, session, &mut self.notices)?;
+        let replicas = configure_output(create, source, output, fields, window, session, &mut self.notices, context)?;
         let time = window_time(aggregate.keys.len());
         let mut definition = Definition {
             replicas,
@@ -136,10 +149,11 @@ impl<'a> PlainWindow<'a> {
         target: &Definition,
         names: &[Identifier],
         session: &Session,
+        context: &CompileContext,
     ) -> Option<PlainWindow<'a>> {
         check_target_accepts_updates(&self.aggregate, target, self.query).ok()?;
         let fields = (&mut self.aggregate.key, &mut self.aggregate.value);
-        match_target((target, names), fields, &self.columns, &mut self.output, self.query, session).ok()?;
+        match_target((target, names), fields, &self.columns, &mut self.output, self.query, session, context).ok()?;
         if !self.aggregate.key.is_empty() {
             self.output.placement = Placement::RecordKey;
         }

@@ -56,7 +56,7 @@ impl Binder<'_> {
         let is_repeated = cx.is_in_expression
             || cx.enclosing.is_some()
             || std::iter::successors(cx.common_tables, |it| it.outer).any(|it| it.working_table.is_some());
-        let Some(now_ms) = input.scope.rules.now_ms.filter(|_| self.is_batch && !is_repeated) else { return Ok(input) };
+        let Some(now) = input.scope.rules.now.filter(|_| self.is_batch && !is_repeated) else { return Ok(input) };
         let calls = find_all(exprs.iter().copied(), |it| is_pending(it, &input.scope));
         if calls.is_empty() {
             return Ok(input);
@@ -64,8 +64,8 @@ impl Binder<'_> {
         self.keep_final_rows(&mut input)?;
         let mut columns = self.columns(input.node).to_vec();
         for at in calls.into_iter().map(location_of) {
-            let [time, position] =
-                [now_ms, ((at.line << 32) | at.column).cast_signed()].map(|it| Expr::Literal(Value::Int(it)));
+            let [time, position] = [self.context.read_time(now), ((at.line << 32) | at.column).cast_signed()]
+                .map(|it| Expr::Literal(Value::Int(it)));
             let value = Expr::Call(&RANDOM, vec![time, position, Expr::Column(columns.len())], None);
             input.scope.add_computed(&site(at), TypedExpr::new(value, Type::Double));
         }

@@ -78,8 +78,7 @@ impl Binder<'_> {
         cx: Context<'_>,
     ) -> Result<Relation, Error> {
         let at = location_of(call);
-        let has_arguments =
-            matches!(call, ast::Expr::Function(it) if !crate::compile::call::arguments(it, at)?.is_empty());
+        let has_arguments = matches!(call, ast::Expr::Function(it) if !crate::compile::call::arguments(it, at, self.context)?.is_empty());
         if spec.order_by.is_empty() || spec.window_frame.is_some() || has_arguments {
             let error = Error::at(at, "a rank needs ORDER BY, and has neither arguments nor a frame");
             return Err(error.expected("ROW_NUMBER() OVER (PARTITION BY ... ORDER BY ...)"));

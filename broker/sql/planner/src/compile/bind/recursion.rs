@@ -98,6 +98,7 @@ impl Binder<'_> {
         is_distinct: bool,
         cx: Context<'_>,
     ) -> Result<Relation, Error> {
+        let context = self.context;
         let rules = initial.scope.rules;
         let converted = |relation: &Relation, types: &[Type], times: &[Option<PgType>]| -> Result<Vec<Field>, Error> {
             let mut fields = declared(relation);
@@ -105,8 +106,11 @@ impl Binder<'_> {
                 let from = std::mem::replace(&mut field.data_type, to.clone());
                 let value = TypedExpr::new(field.expr.clone(), from);
                 let value = postgresql::converted(value, *time, &RowResolver(&relation.scope), term.at)?;
-                field.expr =
-                    if value.data_type == *to { value.expr } else { strict::coerce(value, to, rules, term.at)? };
+                field.expr = if value.data_type == *to {
+                    value.expr
+                } else {
+                    strict::coerce(value, to, rules, term.at, context)?
+                };
             }
             if is_distinct {
                 strict::canonicalize_key(&mut fields, rules);
@@ -117,7 +121,8 @@ impl Binder<'_> {
         let mut times = time_types(&[(initial.clone(), term.at)], types.len());
         for _ in 0..ATTEMPTS_MAX {
             let fields = converted(initial, &types, &times)?;
-            let named = |node| with_names(Relation::new(node, Scope::empty(rules), initial.scan), &fields);
+            let named =
+                |node| with_names(Relation::new(node, Scope::empty(rules, context), initial.scan), &fields, context);
             let first = self.project(initial.clone(), &fields)?;
             let columns = self.columns(first).to_vec();
             let node = self.add(NodeKind::Recursion(Recursion::WorkingTable), vec![first], columns.clone())?;
@@ -125,8 +130,8 @@ impl Binder<'_> {
             for (operand, _) in &mut operands {
                 self.trace(operand);
             }
-            convert_literals(&mut operands, 1, term)?;
-            let common = unify(&operands)?.swap_remove(0);
+            convert_literals(&mut operands, 1, term, context)?;
+            let common = unify(&operands, context)?.swap_remove(0);
             let needed: Vec<Type> = types.iter().zip(common).map(|(from, to)| widened(from, to.data_type)).collect();
             let needed_times = time_types(&operands, types.len());
             if needed == types && needed_times == times {

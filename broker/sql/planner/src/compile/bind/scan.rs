@@ -6,6 +6,7 @@ use super::relation::{Record, Relation, WindowResults, column_of};
 use super::time::{Time, WindowColumns};
 use super::{Binder, Context, STATEMENT};
 use crate::compile::catalog::{Definition, Dialect, SourceKind};
+use crate::compile::context::CompileContext;
 use crate::compile::query::{source_from, start_position};
 use crate::compile::schemas::{Part, TYPE_COLUMN};
 use crate::compile::scope::{PSEUDO_COLUMNS, Scope, TypedExpr};
@@ -208,7 +209,7 @@ impl Binder<'_> {
         for Node { kind, inputs, columns, .. } in site.nodes() {
             self.add(kind, inputs, columns)?;
         }
-        let mut relation = relation(&site, self.scans.len(), is_upserts, cx);
+        let mut relation = relation(&site, self.scans.len(), is_upserts, cx, self.context);
         let (envelope, row) = (site.definition.schemas.envelope, site.definition.payload_columns(Part::Value));
         site.definition.dialect = self.session.rules(relation.scope.rules.dialect).dialect;
         let has_native_events = site.definition.schemas.has_native_events;
@@ -341,7 +342,7 @@ impl Binder<'_> {
 }
 
 /// The relation of the scan with this index.
-fn relation(site: &ScanSite, scan: usize, is_upserts: bool, cx: Context<'_>) -> Relation {
+fn relation(site: &ScanSite, scan: usize, is_upserts: bool, cx: Context<'_>, context: &CompileContext) -> Relation {
     let definition = &site.definition;
     let (first, is_table) = (definition.columns.len(), definition.kind == SourceKind::Table);
     let rules = cx.session.rules(definition.dialect);
@@ -362,7 +363,7 @@ fn relation(site: &ScanSite, scan: usize, is_upserts: bool, cx: Context<'_>) -> 
     let micros_time = definition.micros_event_time();
     let micros_column = micros_time.as_ref().map(|time| column_of(time).unwrap_or(first + MICROS_TIME));
     let mut columns: Vec<(String, TypedExpr)> = Vec::new();
-    Scope::new(definition, None, cx.session).for_each_value(&mut |name, value| {
+    Scope::new(definition, None, cx.session, context).for_each_value(&mut |name, value| {
         let is_rowtime = columns.len() == first + RECORD_TIME && definition.has_event_rowtime();
         let is_event_time = is_rowtime || Some(&value.expr) == definition.event_time.as_ref();
         let expr = match micros_column {
@@ -398,7 +399,7 @@ fn relation(site: &ScanSite, scan: usize, is_upserts: bool, cx: Context<'_>) -> 
     hidden.extend(columns.extract_if(.., |(name, _)| crate::compile::is_hidden_column(name)));
     let position = |&key: &usize| columns.iter().position(|(_, value)| value.expr == Expr::Column(key));
     let primary_key: Option<Vec<usize>> = key_columns.iter().filter(|_| is_upserts).map(position).collect();
-    let mut scope = Scope::of_columns(rules, columns, hidden, Some(first + RECORD_TIME));
+    let mut scope = Scope::of_columns(rules, columns, hidden, Some(first + RECORD_TIME), context);
     scope.primary_key = primary_key.unwrap_or_default();
     Relation {
         time,

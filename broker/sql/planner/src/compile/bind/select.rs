@@ -114,7 +114,7 @@ impl Binder<'_> {
         let input = self.explode(query, input, cx)?;
         let input = self.filter_and_sample(query, input, conjuncts, cx)?;
         let mut input = self.select_series(query, input, cx)?;
-        super::group_keys::separate_copies(query, &mut input.scope);
+        super::group_keys::separate_copies(query, &mut input.scope, self.context);
         let items = items(query, &input.scope, cx)?;
         let grouped = match self.groups_with_wildcard(query, cx) {
             true => Some(super::group_keys::resolve_by_items(query, &items, &mut input.scope, self.session)?),
@@ -297,7 +297,7 @@ impl Selection {
         let aliases = self.fields.selected().into_iter();
         let aliases = aliases.map(|field| (field.name, TypedExpr::new(field.expr, field.data_type))).collect();
         let scope = &self.relation.scope;
-        scope.clone().within(Scope::of_columns(scope.rules, aliases, Vec::new(), None))
+        scope.clone().within(Scope::of_columns(scope.rules, aliases, Vec::new(), None, &self.relation.scope.context))
     }
 }
 
@@ -354,7 +354,7 @@ fn items<'q>(query: &'q Query, scope: &Scope, cx: Context<'_>) -> Result<Vec<Ite
     {
         return Err(Error::of(SqlState::UNDEFINED_TABLE, query.at, format!("'{item}' matches no source in FROM")));
     }
-    let mut items = items_in_scopes(query, &super::join::naming_scopes(query, scope), cx.session)?;
+    let mut items = items_in_scopes(query, &super::join::naming_scopes(query, scope), cx.session, &scope.context)?;
     // `*` starts with the key of a join if that is no column of a source.
     if let Some((name, key)) = scope.synthetic_key()
         && query.select.projection.iter().any(|item| matches!(item, ast::SelectItem::Wildcard(_)))

@@ -6,10 +6,12 @@ use super::values::evaluate;
 use super::{Binder, Context};
 use crate::compile::call;
 use crate::compile::coerce::{coerce, common_type};
+use crate::compile::context::CompileContext;
 use crate::compile::grouped::is_grouped;
 use crate::compile::postgresql;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
+use crate::compile::typer::ConstantResolver;
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::sql::walk::{function_name, operands};
 use crate::sql::{Error, Query, TableKind, TableReference};
@@ -77,6 +79,7 @@ pub(super) struct Series {
 
 impl Series {
     pub(super) fn new(arguments: &[&ast::Expr], scope: &Scope, at: Location) -> Result<Series, Error> {
+        let context = &scope.context;
         let invalid =
             || Error::of(SqlState::UNDEFINED_FUNCTION, at, "invalid arguments for GENERATE_SERIES").expected(USAGE);
         let ([start, stop] | [start, stop, _]) = *arguments else { return Err(invalid()) };
@@ -85,7 +88,7 @@ impl Series {
         if let Some(step) = arguments.get(2) {
             let step_type =
                 || postgresql::type_next_to(&start).map(|it| if it.category() == 'D' { PgType::INTERVAL } else { it });
-            crate::compile::parameters::declare(step, step_type);
+            crate::compile::parameters::declare(step, step_type, context);
         }
         let written_step = arguments.get(2).map(|step| with_interval_literal(step));
         let step = match &written_step {
@@ -109,7 +112,7 @@ impl Series {
         let is_zoned = to == Some(PgType::TIMESTAMPTZ);
         if !is_zoned
             || rules.zone.is_utc()
-            || !arguments.get(2).is_some_and(|step| crate::compile::time::counts_days(step))
+            || !arguments.get(2).is_some_and(|step| crate::compile::time::counts_days(step, context))
         {
             rules.zone = Default::default();
         }
@@ -128,8 +131,14 @@ impl Series {
             fraction @ (Type::Decimal(..) | Type::Double) => (fraction, None),
             _ => return Err(invalid()),
         };
-        let bound =
-            |value| coerce(crate::compile::time::round_literal(value, &data_type, scope.rules, at)?, &data_type, at);
+        let bound = |value| {
+            coerce(
+                crate::compile::time::round_literal(value, &data_type, scope.rules, at, context)?,
+                &data_type,
+                at,
+                context,
+            )
+        };
         let (start, stop) = (bound(start)?, bound(stop)?);
         Ok(Series { start, stop, step: step.map(|step| step.expr), data_type, is_zoned, rules, at })
     }
@@ -154,21 +163,21 @@ impl Series {
     }
 
     /// The array of all indexes.
-    pub(super) fn indexes(&self, rules: DialectRules) -> Result<TypedExpr, Error> {
+    pub(super) fn indexes(&self, rules: DialectRules, context: &CompileContext) -> Result<TypedExpr, Error> {
         let arguments = [int(0), self.last_index()?, int(1)].map(|expr| TypedExpr::new(expr, Type::Integer));
-        call::function("GENERATE_SERIES", rules, arguments.into(), self.at)
+        call::function("GENERATE_SERIES", rules, arguments.into(), self.at, context)
     }
 
-    pub(super) fn value_at(&self, index: Expr) -> Result<TypedExpr, Error> {
+    pub(super) fn value_at(&self, index: Expr, context: &CompileContext) -> Result<TypedExpr, Error> {
         let distance = arithmetic(Operator::Multiply, index, self.fixed_step()?);
-        Ok(self.typed(arithmetic(Operator::Add, self.start.clone(), distance)))
+        Ok(self.typed(arithmetic(Operator::Add, self.start.clone(), distance), context))
     }
 
-    fn typed(&self, value: Expr) -> TypedExpr {
+    fn typed(&self, value: Expr, context: &CompileContext) -> TypedExpr {
         let value = TypedExpr::new(value, self.data_type.clone());
         match self.is_zoned {
-            true => crate::compile::time::from_wall_clock(value, &self.rules),
-            false => crate::compile::time::with_zone(value, false, &self.rules),
+            true => crate::compile::time::from_wall_clock(value, &ConstantResolver(self.rules, context)),
+            false => crate::compile::time::with_zone(value, false, &ConstantResolver(self.rules, context)),
         }
     }
 
@@ -181,12 +190,13 @@ impl Series {
     }
 
     /// The rows of index and value, by adding a step of fractions or months again and again.
-    fn list(&self, step: ast::Expr, rules: DialectRules) -> Result<Vec<Vec<Value>>, Error> {
+    fn list(&self, step: ast::Expr, rules: DialectRules, context: &CompileContext) -> Result<Vec<Vec<Value>>, Error> {
         let rules = DialectRules { zone: Default::default(), ..rules };
         let previous = ("previous".to_owned(), TypedExpr::new(Expr::Column(0), self.data_type.clone()));
         let left = Box::new(ast::Expr::Identifier(ast::Ident::new("previous")));
         let sum = ast::Expr::BinaryOp { left, op: ast::BinaryOperator::Plus, right: step.into() };
-        let sum = compile_expr(&sum, &mut RowResolver(&Scope::of_columns(rules, vec![previous], Vec::new(), None)))?;
+        let sum =
+            compile_expr(&sum, &mut RowResolver(&Scope::of_columns(rules, vec![previous], Vec::new(), None, context)))?;
         let (mut value, stop) = (evaluate(&self.start, &[], self.at)?, evaluate(&self.stop, &[], self.at)?);
         let mut rows: Vec<Vec<Value>> = Vec::new();
         loop {
@@ -221,7 +231,7 @@ impl Binder<'_> {
             let kind = TableKind::Series { arguments: arguments.clone(), with_ordinality: false };
             let table = TableReference { kind, alias: None, columns: Vec::new(), at };
             let mut relation = self.series(&table, &arguments, false, cx)?;
-            let columns = std::mem::replace(&mut relation.scope, Scope::empty(rules));
+            let columns = std::mem::replace(&mut relation.scope, Scope::empty(rules, self.context));
             columns.declared_columns().for_each(|(_, (_, value))| relation.scope.add_computed(call, value.clone()));
             return Ok(relation);
         }
@@ -236,8 +246,9 @@ impl Binder<'_> {
         with_ordinality: bool,
         cx: Context<'_>,
     ) -> Result<Relation, Error> {
+        let context = self.context;
         let rules = cx.constant_rules();
-        let series = Series::new(&Vec::from_iter(arguments), &Scope::empty(rules), table.at)?;
+        let series = Series::new(&Vec::from_iter(arguments), &Scope::empty(rules, context), table.at)?;
         let name =
             table.alias.as_ref().map_or_else(String::new, |alias| crate::compile::postgresql::folded(alias, rules));
         let mut columns = vec![("index".to_owned(), Type::BigInt)];
@@ -246,13 +257,13 @@ impl Binder<'_> {
             Some(_) => {
                 let last_index = evaluate(&series.last_index()?, &[], table.at)?.as_int();
                 let count = last_index.map_or(0, |last| last.unsigned_abs() + 1);
-                (Values::Range(count), series.value_at(Expr::Column(0))?)
+                (Values::Range(count), series.value_at(Expr::Column(0), context)?)
             }
             None => {
                 let one = || ast::Expr::value(ast::Value::Number("1".to_owned(), false));
-                let rows = series.list(arguments.get(2).map_or_else(one, with_interval_literal), rules)?;
+                let rows = series.list(arguments.get(2).map_or_else(one, with_interval_literal), rules, context)?;
                 columns.push((name.clone(), series.data_type.clone()));
-                (Values::Rows(rows), series.typed(Expr::Column(1)))
+                (Values::Rows(rows), series.typed(Expr::Column(1), context))
             }
         };
         if !self.is_batch && values.row_count() > CONTINUOUS_VALUES_MAX {
@@ -263,7 +274,7 @@ impl Binder<'_> {
         let ordinality = TypedExpr::new(arithmetic(Operator::Add, Expr::Column(0), int(1)), Type::BigInt);
         let mut named = vec![(name, value)];
         named.extend(with_ordinality.then(|| ("ordinality".to_owned(), ordinality)));
-        relation.scope = Scope::of_columns(rules, named, Vec::new(), None);
+        relation.scope = Scope::of_columns(rules, named, Vec::new(), None, context);
         self.compute_scope(&mut relation)?;
         Ok(relation)
     }

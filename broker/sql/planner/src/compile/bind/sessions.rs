@@ -56,7 +56,7 @@ impl Binder<'_> {
             return Err(error.expected("GROUP BY window_start, window_end, and neither in WHERE, ON or an aggregate"));
         }
         let columns: Vec<&str> = clause.partition_by.iter().map(|name| name.text.as_str()).collect();
-        crate::compile::notices::add(match columns.is_empty() {
+        self.context.note(match columns.is_empty() {
             true => Notice::new(Code::Semantics, "SESSION has no PARTITION BY, so all rows share its sessions."),
             false => Notice::new(
                 Code::Semantics,

@@ -5,10 +5,12 @@ use super::rank::unlimited_rank;
 use super::relation::{Relation, column_of, field_of};
 use super::time::{Time, WindowColumns};
 use super::{Binder, Context};
+use crate::compile::context::CompileContext;
 use crate::compile::postgresql;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::strict;
 use crate::compile::time::{is_temporal, to_millis};
+use crate::compile::typer::ConstantResolver;
 use crate::compile::typer::RowResolver;
 use crate::sql::walk::item_expr;
 use crate::sql::{Error, Query, SetOperation, SetOperator};
@@ -27,21 +29,26 @@ pub(super) fn declared(relation: &Relation) -> Vec<Field> {
 }
 
 /// Names the first columns of a relation like `fields`.
-pub(super) fn with_names(mut relation: Relation, fields: &[Field]) -> Relation {
+pub(super) fn with_names(mut relation: Relation, fields: &[Field], context: &CompileContext) -> Relation {
     let typed = |column: usize, data_type: &Type| TypedExpr::new(Expr::Column(column), data_type.clone());
     let columns = fields.iter().enumerate().map(|(column, field)| {
-        let expr = postgresql::retyped(&field.expr, Expr::Column(column));
+        let expr = postgresql::retyped(&field.expr, Expr::Column(column), context);
         (field.name.clone(), TypedExpr::new(expr, field.data_type.clone()))
     });
     let row_time = relation.time.row.map(|column| ("ROWTIME".to_owned(), typed(column, &Type::BigInt)));
     let record_time = relation.time.processing.first().copied();
-    relation.scope =
-        Scope::of_columns(relation.scope.rules, columns.collect(), row_time.into_iter().collect(), record_time);
+    relation.scope = Scope::of_columns(
+        relation.scope.rules,
+        columns.collect(),
+        row_time.into_iter().collect(),
+        record_time,
+        context,
+    );
     relation
 }
 
 /// The columns of each operand, with the names of the first and the types that all have in common.
-pub(super) fn unify(operands: &[(Relation, Location)]) -> Result<Vec<Vec<Field>>, Error> {
+pub(super) fn unify(operands: &[(Relation, Location)], context: &CompileContext) -> Result<Vec<Vec<Field>>, Error> {
     let (mut common, rules) = (declared(&operands[0].0), operands[0].0.scope.rules);
     for (operand, at) in &operands[1..] {
         let fields = declared(operand);
@@ -52,7 +59,7 @@ pub(super) fn unify(operands: &[(Relation, Location)]) -> Result<Vec<Vec<Field>>
         for (common, Field { name, data_type, .. }) in common.iter_mut().zip(fields) {
             let message = format!("'{name}' is a {data_type}, but '{}' is a {}", common.name, common.data_type);
             let error = || Error::of(SqlState::DATATYPE_MISMATCH, *at, message).expected("matching types; use CAST");
-            common.data_type = strict::common_type(&common.data_type, &data_type, rules).ok_or_else(error)?;
+            common.data_type = strict::common_type(&common.data_type, &data_type, rules, context).ok_or_else(error)?;
         }
     }
     let dominant: Vec<_> = (0..common.len()).map(|column| dominant_type(operands, column)).collect();
@@ -65,7 +72,7 @@ pub(super) fn unify(operands: &[(Relation, Location)]) -> Result<Vec<Vec<Field>>
                 &RowResolver(&operand.scope),
                 *at,
             )?;
-            let expr = strict::coerce(value, &common.data_type, rules, *at)?;
+            let expr = strict::coerce(value, &common.data_type, rules, *at, context)?;
             Ok(Field { expr, ..common.clone() })
         });
         fields.collect()
@@ -73,7 +80,7 @@ pub(super) fn unify(operands: &[(Relation, Location)]) -> Result<Vec<Vec<Field>>
     let mut converted = operands.iter().map(convert).collect::<Result<Vec<Vec<Field>>, Error>>()?;
     for (column, field) in common.iter().enumerate() {
         let values: Vec<Expr> = converted.iter().map(|fields| fields[column].expr.clone()).collect();
-        converted[0][column].expr = postgresql::representative(&values, &field.data_type);
+        converted[0][column].expr = postgresql::representative(&values, &field.data_type, context);
     }
     Ok(converted)
 }
@@ -90,13 +97,18 @@ pub(super) fn convert_literals(
     operands: &mut [(Relation, Location)],
     index: usize,
     query: &Query,
+    context: &CompileContext,
 ) -> Result<(), Error> {
     let (own, rules) = (declared(&operands[index].0), operands[index].0.scope.rules);
     for (column, (item, field)) in query.select.projection.iter().map_while(item_expr).zip(own).enumerate() {
-        crate::compile::parameters::declare(item, || {
-            let mut others = operands.iter().filter_map(|(it, _)| it.scope.declared_columns().nth(column));
-            others.find_map(|(_, (_, typed))| postgresql::type_next_to(typed))
-        });
+        crate::compile::parameters::declare(
+            item,
+            || {
+                let mut others = operands.iter().filter_map(|(it, _)| it.scope.declared_columns().nth(column));
+                others.find_map(|(_, (_, typed))| postgresql::type_next_to(typed))
+            },
+            context,
+        );
         let ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::SingleQuotedString(text), span }) = item else {
             continue;
         };
@@ -113,10 +125,10 @@ pub(super) fn convert_literals(
         let literal = postgresql::converted(
             crate::compile::call::value(text),
             dominant_type(operands, column),
-            &rules,
+            &ConstantResolver(rules, context),
             span.start,
         )?;
-        let literal = postgresql::cast(literal, &to.into(), false, rules, span.start)?;
+        let literal = postgresql::cast(literal, &to.into(), false, rules, span.start, context)?;
         operands[index].0.scope.for_each_value(&mut |name, value| {
             if name == field.name && value.expr == field.expr {
                 value.clone_from(&literal);
@@ -166,6 +178,7 @@ impl Binder<'_> {
         operations: &[SetOperation],
         cx: Context<'_>,
     ) -> Result<Relation, Error> {
+        let context = self.context;
         let mut result = self.set_operand(first, cx)?;
         let mut leading = Some(first);
         let is_union = |operator| matches!(operator, SetOperator::Union | SetOperator::UnionAll);
@@ -177,16 +190,16 @@ impl Binder<'_> {
             }
             let others = run.iter().map(|operation| &*operation.query).zip(1..);
             for (query, index) in leading.take().map(|query| (query, 0)).into_iter().chain(others) {
-                convert_literals(&mut operands, index, query)?;
+                convert_literals(&mut operands, index, query, context)?;
             }
-            let fields = unify(&operands)?;
+            let fields = unify(&operands, context)?;
             let operands: Vec<_> = operands.into_iter().map(|(operand, _)| operand).zip(fields).collect();
             result = match run[0].operator {
                 SetOperator::UnionAll => self.union(operands)?,
                 SetOperator::Union => {
                     let all = self.union(operands)?;
                     let fields = declared(&all);
-                    with_names(self.distinct(all, &fields)?, &fields)
+                    with_names(self.distinct(all, &fields)?, &fields, context)
                 }
                 SetOperator::Intersect => self.match_rows(operands, JoinKind::Semi, cx)?,
                 SetOperator::Except => self.match_rows(operands, JoinKind::Anti, cx)?,
@@ -227,7 +240,8 @@ impl Binder<'_> {
         time.row = has_row_time.then_some(names.len());
         time.event.extend(time.row);
         time.processing.splice(..0, has_record_time.then_some(columns.len() - 1));
-        let mut union = Relation::new(self.add(NodeKind::Union, inputs, columns)?, Scope::empty(rules), scan);
+        let mut union =
+            Relation::new(self.add(NodeKind::Union, inputs, columns)?, Scope::empty(rules, self.context), scan);
         let has_micros = |column: &mut usize| names.get(*column).is_some_and(|it| it.data_type.is_micros());
         for column in time.event.extract_if(.., has_micros).collect::<Vec<_>>() {
             let ms = to_millis(TypedExpr::new(Expr::Column(column), Type::TimestampMicros));
@@ -238,7 +252,7 @@ impl Binder<'_> {
             window.time = self.append_one(&mut union, "window_time", last_ms, names[window.end].data_type.clone())?;
             time.event.push(window.time);
         }
-        Ok(with_names(Relation { time, ..union }, &names))
+        Ok(with_names(Relation { time, ..union }, &names, self.context))
     }
 
     /// Like [`Binder::match_rows`], with duplicates: the n-th copy of a row matches its n-th copy in
@@ -252,8 +266,8 @@ impl Binder<'_> {
         self.session.corrections().require_extended_syntax("INTERSECT ALL or EXCEPT ALL", super::STATEMENT)?;
         let mut sides = Vec::new();
         for (operand, fields) in operands {
-            let (scope, scan) = (Scope::empty(operand.scope.rules), operand.scan);
-            let rows = with_names(Relation::new(self.project(operand, &fields)?, scope, scan), &fields);
+            let (scope, scan) = (Scope::empty(operand.scope.rules, self.context), operand.scan);
+            let rows = with_names(Relation::new(self.project(operand, &fields)?, scope, scan), &fields, self.context);
             self.note_document_keys(&rows, 0..fields.len());
             let mode = if self.is_append_only(&rows) { RankMode::OnArrival } else { RankMode::Changes };
             let rank =
@@ -276,7 +290,7 @@ impl Binder<'_> {
     ) -> Result<Relation, Error> {
         let mut sides = Vec::new();
         for (operand, fields) in operands {
-            sides.push(with_names(self.distinct(operand, &fields)?, &fields));
+            sides.push(with_names(self.distinct(operand, &fields)?, &fields, self.context));
         }
         let (right, left) = (sides.remove(1), sides.remove(0));
         let condition = Condition::not_distinct(declared(&left), declared(&right));

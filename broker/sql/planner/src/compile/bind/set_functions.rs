@@ -7,6 +7,7 @@ use super::check::group_by;
 use super::relation::Relation;
 use super::series::Series;
 use super::{Binder, Context};
+use crate::compile::context::CompileContext;
 use crate::compile::grouped::{is_grouped, resolve_alias};
 use crate::compile::query::Item;
 use crate::compile::scope::{Scope, TypedExpr};
@@ -58,10 +59,15 @@ pub(super) enum Results {
 }
 
 impl Results {
-    pub(super) fn value(self, element: TypedExpr, position: &TypedExpr) -> Result<TypedExpr, Error> {
+    pub(super) fn value(
+        self,
+        element: TypedExpr,
+        position: &TypedExpr,
+        context: &CompileContext,
+    ) -> Result<TypedExpr, Error> {
         Ok(match self {
             Results::Elements => element,
-            Results::Series(series) => series.value_at(element.expr)?,
+            Results::Series(series) => series.value_at(element.expr, context)?,
             Results::Numbered(length) => {
                 let exists =
                     Expr::Compare(leat_values::expr::Comparison::LtEq, position.expr.clone().into(), length.into());
@@ -73,7 +79,7 @@ impl Results {
                 )
             }
             Results::Scalar(original) => {
-                TypedExpr::new(postgresql::retyped(&original, element.expr), element.data_type)
+                TypedExpr::new(postgresql::retyped(&original, element.expr, context), element.data_type)
             }
         })
     }
@@ -86,16 +92,19 @@ impl Binder<'_> {
         expr: &ast::Expr,
         input: &mut Relation,
     ) -> Result<(TypedExpr, Results), Error> {
+        let context = self.context;
         let (scope, at, name) = (&input.scope, location_of(expr), function_name(expr).unwrap_or_default());
         let arguments = match expr {
-            ast::Expr::Function(call) if call.over.is_none() && call.filter.is_none() => call::arguments(call, at)?,
+            ast::Expr::Function(call) if call.over.is_none() && call.filter.is_none() => {
+                call::arguments(call, at, context)?
+            }
             _ => Vec::new(),
         };
         let compile = |expr: &ast::Expr| compile_expr(expr, &mut RowResolver(scope));
         let renamed = |name: &str| plain_call(name, &arguments, at);
         let series = |arguments: &[&ast::Expr]| -> Result<(TypedExpr, Results), Error> {
             let series = Series::new(arguments, scope, at)?;
-            Ok((series.indexes(scope.rules)?, Results::Series(Box::new(series))))
+            Ok((series.indexes(scope.rules, context)?, Results::Series(Box::new(series))))
         };
         let value = match (name.as_str(), &arguments[..]) {
             ("GENERATE_SERIES", _) => return series(&arguments),
@@ -118,7 +127,8 @@ impl Binder<'_> {
                 return Err(Error::unsupported(at, "PG_SLEEP is not supported in a continuous query"));
             }
             ("PG_SLEEP", [seconds]) => {
-                let seconds = postgresql::cast(compile(seconds)?, &Type::Double.into(), false, scope.rules, at)?;
+                let seconds =
+                    postgresql::cast(compile(seconds)?, &Type::Double.into(), false, scope.rules, at, context)?;
                 self.sleep(input, seconds.expr)?
             }
             _ if is_set_call(expr, scope.rules) => {
@@ -189,7 +199,7 @@ impl Binder<'_> {
             let value = if let Results::Scalar(value) = results {
                 TypedExpr::new(value, element.data_type)
             } else {
-                results.value(element, &position)?
+                results.value(element, &position, self.context)?
             };
             relation.scope.add_computed(call, value);
         }

@@ -57,7 +57,7 @@ impl Binder<'_> {
         let key_format = relation.record.key_format.unwrap_or_else(|| key_format_of(source, &fields.key));
         let rules = self.session.declared_rules(source.dialect);
         let Record { is_windowed, key_window, join_key, .. } = &relation.record;
-        let mut output = output_of(source, (&fields.key, &fields.value), *is_windowed, key_format, rules);
+        let mut output = output_of(source, (&fields.key, &fields.value), *is_windowed, key_format, rules, self.context);
         if rules.has_ksql_records && (!is_windowed || key_window.is_some()) {
             let joined = join_key.as_ref().and_then(|key| key.format.or(relation.record.key_format));
             let format = match joined.unwrap_or(source.key_format) {

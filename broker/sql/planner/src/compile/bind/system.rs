@@ -16,15 +16,17 @@ use leat_values::value::{Type, Value};
 
 impl Binder<'_> {
     pub(super) fn system_table(&mut self, name: &Identifier, rules: DialectRules) -> Result<Relation, Error> {
+        let context = self.context;
         let Some(definition) = system::find(name) else {
             let message = format!("the system catalog has no relation '{}'", name.text);
             return Err(Error::of(SqlState::UNDEFINED_TABLE, name.at, message));
         };
-        let catalog = system::current(&definition.name, name.at)?;
+        let catalog = context.system(&definition.name, name.at)?;
         let table = catalog.table(definition);
         let (mut fields, mut columns) = (Vec::new(), Vec::new());
         for (index, column) in definition.columns.iter().enumerate() {
-            let (marker, expr) = (Marker::new(column.pg_type), system::column_expr(definition, column, name.at)?);
+            let (marker, expr) =
+                (Marker::new(column.pg_type), system::column_expr(definition, column, name.at, context)?);
             let (name, data_type) = (column.name.clone(), marker.value_type());
             let value = match rules.has_postgres_types && column.pg_type != PgType::of(&data_type.clone().into()) {
                 true => marker.typed(Expr::Column(index)),
@@ -39,6 +41,6 @@ impl Binder<'_> {
         let values =
             self.add_values(Values::Range(table.row_count as u64), vec![("row".to_owned(), Type::BigInt)], rules)?;
         let node = self.project(values, &fields)?;
-        Ok(Relation::new(node, Scope::of_columns(rules, columns, hidden, None), self.scans.len()))
+        Ok(Relation::new(node, Scope::of_columns(rules, columns, hidden, None, context), self.scans.len()))
     }
 }

@@ -4,6 +4,7 @@ use super::calc::and_all;
 use super::relation::Relation;
 use super::time::Time;
 use super::{Binder, Changes, Context};
+use crate::compile::context::CompileContext;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
 use crate::compile::time::CLOCK;
@@ -28,9 +29,13 @@ impl Resolver for ClockResolver<'_> {
         self.0.rules()
     }
 
+    fn context(&self) -> CompileContext {
+        self.0.context()
+    }
+
     fn compile_whole(&mut self, expr: &ast::Expr) -> Result<Option<TypedExpr>, Error> {
         match function_name(expr).filter(|_| is_clock_call(expr)) {
-            Some(name) => Ok(current_time(&name, Expr::Column(CLOCK), self.rules())),
+            Some(name) => Ok(current_time(&name, Expr::Column(CLOCK), self.rules(), &self.context())),
             None => self.0.compile_whole(expr),
         }
     }
@@ -56,7 +61,7 @@ pub(super) fn filters_by_clock(query: &Query) -> bool {
 
 /// Whether an expression reads a current time that is not a constant.
 pub(super) fn follows_clock(expr: &ast::Expr, rules: DialectRules) -> bool {
-    rules.corrections.has_temporal_filters && rules.now_ms.is_none() && contains(expr, is_clock_call)
+    rules.corrections.has_temporal_filters && rules.now.is_none() && contains(expr, is_clock_call)
 }
 
 /// The clock, and then the other columns of a condition.

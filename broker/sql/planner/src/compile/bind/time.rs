@@ -107,9 +107,10 @@ impl Binder<'_> {
     }
 
     fn descriptor_time(&mut self, input: &mut Relation, clause: &WindowClause) -> Result<usize, Error> {
+        let context = self.context;
         let Some(descriptor) = &clause.descriptor else {
             if !input.time.micros.is_empty() && matches!(clause.shape, Window::Session { .. }) {
-                crate::compile::time::note_session_precision();
+                crate::compile::time::note_session_precision(context);
             }
             let time = input.time.row.and_then(|row| self.await_time(&mut input.time, &Expr::Column(row)));
             let error = || Error::at(clause.at, "these rows have no event time, so they cannot be used with a window");
@@ -121,7 +122,7 @@ impl Binder<'_> {
             None => input.scope.column(descriptor)?,
         };
         if column.data_type.is_micros() && matches!(clause.shape, Window::Session { .. }) {
-            crate::compile::time::note_session_precision();
+            crate::compile::time::note_session_precision(context);
         }
         if let Some(time) = self.await_time(&mut input.time, &column.expr) {
             return Ok(time);
@@ -129,7 +130,7 @@ impl Binder<'_> {
         if self.has_batch_results() {
             let time = match column.data_type {
                 Type::BigInt => column.expr,
-                _ => coerce(crate::compile::time::to_millis(column), &Type::Timestamp, descriptor.at)?,
+                _ => coerce(crate::compile::time::to_millis(column), &Type::Timestamp, descriptor.at, context)?,
             };
             return self.append_one(input, &descriptor.text, time, Type::Timestamp);
         }
@@ -150,7 +151,7 @@ impl Binder<'_> {
         clause: &WindowClause,
         session: &Session,
     ) -> Result<Relation, Error> {
-        let window = window_shape(clause, input.scope.rules)?;
+        let window = window_shape(clause, input.scope.rules, self.context)?;
         let time = if self.is_materialized_view {
             input = self.normalize(input)?;
             self.descriptor_time(&mut input, clause)?

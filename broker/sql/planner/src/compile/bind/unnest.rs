@@ -128,7 +128,7 @@ impl Binder<'_> {
         let is_hidden = rules.wildcard_omits_elements && results.is_none() && !self.is_constant(&input);
         let (mut relation, mut elements) = self.add_unnest(input, arrays, join.kind == JoinKind::Left)?;
         if let Some(results) = results {
-            elements[0] = results.value(elements[0].clone(), &elements[1])?;
+            elements[0] = results.value(elements[0].clone(), &elements[1], self.context)?;
         }
         let ordinality = elements.pop().filter(|_| with_ordinality);
         // A row becomes a column for each field, unless the alias names one column for it.
@@ -159,7 +159,7 @@ impl Binder<'_> {
             hidden.push((std::mem::replace(&mut first.0, "value".to_owned()), first.1.clone()));
         }
         let qualifiers = table.alias.iter().map(|alias| alias.text.clone()).collect();
-        let elements = Scope::of_columns(rules, declared, hidden, None).qualified(qualifiers);
+        let elements = Scope::of_columns(rules, declared, hidden, None, self.context).qualified(qualifiers);
         relation.scope = Scope::joined(relation.scope, elements, Vec::new());
         Ok(relation)
     }
@@ -170,7 +170,7 @@ pub(super) fn array_of(expr: &ast::Expr, scope: &Scope) -> Result<TypedExpr, Err
     let (typed, at) = (compile_expr(expr, &mut RowResolver(scope))?, location_of(expr));
     match typed.data_type {
         Type::Array(_) => Ok(typed),
-        Type::Map(..) => call::function("MAP_ENTRIES", scope.rules, vec![typed], at),
+        Type::Map(..) => call::function("MAP_ENTRIES", scope.rules, vec![typed], at, &scope.context),
         other => Err(Error::at(at, format!("{other} has no elements")).expected("an array or a map")),
     }
 }

@@ -8,6 +8,7 @@ use crate::compile::coerce::unify;
 use crate::compile::postgresql;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
+use crate::compile::typer::ConstantResolver;
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::sql::walk::item_expr;
 use crate::sql::{Error, Query};
@@ -78,7 +79,7 @@ impl Binder<'_> {
         self.is_flat = false;
         let named = columns.iter().cloned().enumerate();
         let named = named.map(|(column, (name, data_type))| (name, TypedExpr::new(Expr::Column(column), data_type)));
-        let scope = Scope::of_columns(rules, named.collect(), Vec::new(), None);
+        let scope = Scope::of_columns(rules, named.collect(), Vec::new(), None, self.context);
         let node = self.add(NodeKind::Values(values), Vec::new(), columns)?;
         Ok(Relation::new(node, scope, self.scans.len()))
     }
@@ -90,28 +91,33 @@ impl Binder<'_> {
 
     /// Evaluates the rows of `VALUES`, which have the same length.
     pub(super) fn values(&mut self, rows: &[Vec<ast::Expr>], rules: DialectRules) -> Result<Relation, Error> {
-        let (scope, mut size) = (Scope::empty(rules), SizeCounter::default());
+        let context = self.context;
+        let (scope, mut size) = (Scope::empty(rules, context), SizeCounter::default());
         let (mut values, mut columns) = (vec![Vec::new(); rows.len()], Vec::new());
         let mut originals = Vec::new();
         for (column, first) in rows.first().into_iter().flatten().enumerate() {
             let typed = rows.iter().map(|row| compile_expr(&row[column], &mut RowResolver(&scope)));
             let mut typed = typed.collect::<Result<Vec<_>, _>>()?;
-            postgresql::align(&mut typed, &rules, location_of(first))?;
-            crate::compile::strict::align(&mut typed, rules);
-            let (exprs, data_type) = unify(typed, location_of(first))?;
+            postgresql::align(&mut typed, &ConstantResolver(rules, context), location_of(first))?;
+            crate::compile::strict::align(&mut typed, rules, context);
+            let (exprs, data_type) = unify(typed, location_of(first), context)?;
             for (index, expr) in exprs.iter().enumerate() {
                 let value = evaluate(expr, &[], location_of(&rows[index][column]))?;
                 size.add(value.memory_bytes());
                 values[index].push(value);
             }
-            originals.push((postgresql::representative(&exprs, &data_type), Expr::Coalesce(exprs)));
+            originals.push((postgresql::representative(&exprs, &data_type, context), Expr::Coalesce(exprs)));
             columns.push((format!("column{}", column + 1), data_type));
         }
         let mut relation = self.add_values(Values::Rows(values), columns, rules)?;
         relation.scope.for_each_value(&mut |_, value| {
             if let Expr::Column(column) = value.expr {
                 let (first, all) = &originals[column];
-                value.expr = postgresql::retyped(first, postgresql::marked_like(value.clone(), all, &rules).expr);
+                value.expr = postgresql::retyped(
+                    first,
+                    postgresql::marked_like(value.clone(), all, &ConstantResolver(rules, context)).expr,
+                    context,
+                );
             }
         });
         Ok(relation)
@@ -127,7 +133,7 @@ impl Binder<'_> {
         let (mut columns, mut values) = (Vec::new(), Vec::new());
         for (index, field) in selection.fields.selected().into_iter().enumerate() {
             let at = query.select.projection.get(index).and_then(item_expr).map_or(query.at, location_of);
-            postgresql::note_interval(&field, selection.relation.scope.rules);
+            postgresql::note_interval(&field, selection.relation.scope.rules, self.context);
             let result_type = postgresql::result_type(&field, &self.lineage(selection.relation.node));
             let expr = crate::compile::time::displayed(field.expr, &field.data_type, selection.relation.scope.rules);
             values.push(evaluate(&postgresql::displayed(expr), &[], at)?);

@@ -31,7 +31,8 @@ fn offset_error(offset: &ast::Expr) -> Error {
 
 /// A sort key, which is column 0, and that key plus or minus an offset, in a common type.
 fn shift(key_type: &Type, offset: &ast::Expr, adds: bool, scope: &Scope) -> Result<(Expr, Expr, Type), Error> {
-    let (at, constants) = (location_of(offset), Scope::empty(scope.rules));
+    let context = &scope.context;
+    let (at, constants) = (location_of(offset), Scope::empty(scope.rules, context));
     let amount = compile_expr(offset, &mut RowResolver(&constants)).ok();
     let amount = if key_type.is_micros() { amount.map(crate::compile::time::to_micros) } else { amount };
     match (key_type, amount.as_ref().map(|it| (&it.data_type, &it.expr))) {
@@ -56,20 +57,20 @@ fn shift(key_type: &Type, offset: &ast::Expr, adds: bool, scope: &Scope) -> Resu
     let (name, key) = (String::new(), TypedExpr::new(Expr::Column(0), key_type.clone()));
     let left = Box::new(ast::Expr::Identifier(ast::Ident::new(name.clone())));
     let op = if adds { ast::BinaryOperator::Plus } else { ast::BinaryOperator::Minus };
-    let mut scope = Scope::of_columns(scope.rules, vec![(name, key.clone())], Vec::new(), None);
+    let mut scope = Scope::of_columns(scope.rules, vec![(name, key.clone())], Vec::new(), None, context);
     // The bounds of a frame must not move back when the clocks change.
     if !std::mem::take(&mut scope.rules.zone).is_utc()
         && key_type.is_timestamp()
-        && crate::compile::time::counts_days(offset)
+        && crate::compile::time::counts_days(offset, context)
     {
-        crate::compile::postgresql::note("the days and months of a RANGE over a TIMESTAMPTZ are those of UTC");
+        crate::compile::postgresql::note("the days and months of a RANGE over a TIMESTAMPTZ are those of UTC", context);
     }
     let limit =
         compile_expr(&ast::Expr::BinaryOp { left, op, right: offset.clone().into() }, &mut RowResolver(&scope))?;
-    let (key, limit, data_type) = coerce_pair(key, limit, at)?;
+    let (key, limit, data_type) = coerce_pair(key, limit, at, context)?;
     let mut zero = Expr::Literal(Value::Int(0));
     if matches!(key_type, Type::Decimal(..) | Type::Double) {
-        zero = coerce(TypedExpr::new(zero, Type::Integer), key_type, at)?;
+        zero = coerce(TypedExpr::new(zero, Type::Integer), key_type, at, context)?;
     }
     let comparison = if adds { Comparison::GtEq } else { Comparison::LtEq };
     let is_valid = Expr::Compare(comparison, limit.clone().into(), key.clone().into());
@@ -131,7 +132,7 @@ impl Inputs<'_> {
         };
         let at = location_of(offset);
         if units != WindowFrameUnits::Range {
-            let count = coerce(self.compile(offset)?, &Type::BigInt, at)?;
+            let count = coerce(self.compile(offset)?, &Type::BigInt, at, &self.scope.context)?;
             let count = if count.is_constant() { evaluate(&count, &[], at)?.as_int() } else { None };
             let count = count.filter(|count| *count >= 0).ok_or_else(|| offset_error(offset))?;
             return Ok(counted(if follows { count } else { -count }));

@@ -4,6 +4,7 @@ use super::join_pipeline::connect;
 use super::output::output_definition;
 use super::query::{self, PlannedQuery};
 use crate::compile::catalog::{Catalog, Definition, SourceKind};
+use crate::compile::context::CompileContext;
 use crate::compile::edition::needs_newer_rules;
 use crate::compile::logical::lineage::Lineage;
 use crate::compile::query::{flatten, source_of};
@@ -16,7 +17,12 @@ use crate::sql::{CreateAs, Error, ObjectKind, Query};
 use leat_plan::{Body, Plan, TombstonePolicy};
 
 /// Compiles `CREATE ... AS` to a linear plan.
-pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
+pub(in crate::compile) fn create(
+    create: &CreateAs,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<Compiled, Error> {
     let (already_exists, replaces) = existing(&create.name, create.if_not_exists, create.or_replace, catalog)?;
     if create.is_materialized_view {
         return Err(needs_newer_rules(create.name.at, "a materialized view"));
@@ -24,7 +30,7 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
     if let Some(column) = create.columns.first() {
         return Err(needs_newer_rules(column.at, "a list of columns for a view"));
     }
-    let mut planned = query::plan(&flatten(&create.query)?, catalog, session)?;
+    let mut planned = query::plan(&flatten(&create.query)?, catalog, session, context)?;
     let source = source_of(&create.query, catalog)?;
     let is_aggregation = matches!(planned.plan.body, Body::Aggregate(_));
     check_no_limit(&create.query)?;
@@ -42,7 +48,7 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
     if let Some(message) = mismatch {
         return Err(Error::at(create.name.at, message));
     }
-    let replicas = output(create, source, &mut planned, session)?;
+    let replicas = output(create, source, &mut planned, session, context)?;
     let intermediate = connect(&mut planned, replicas, source);
     let upstream_join = planned
         .upstream_join
@@ -69,6 +75,7 @@ fn output(
     source: &Definition,
     planned: &mut PlannedQuery,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<Option<i16>, Error> {
     let is_table_projection = session.corrections().preserves_records
         && source.kind == SourceKind::Table
@@ -81,5 +88,5 @@ fn output(
     output.is_table = create.kind == ObjectKind::Table && (is_table_projection || matches!(body, Body::Aggregate(_)));
     let kind = if let Body::Aggregate(aggregate) = body { key_window_kind(&aggregate.window) } else { None };
     let window = planned.windowed.then_some(ResultWindow { kind });
-    configure_output(create, source, output, body.fields(), window, session, &mut planned.notices)
+    configure_output(create, source, output, body.fields(), window, session, &mut planned.notices, context)
 }

@@ -47,7 +47,7 @@ impl GraphQuery {
 }
 
 /// The graph of a linear plan, or else that plan.
-pub(super) fn choose(plan: Plan, session: &Session, notices: &mut Vec<String>) -> PhysicalPlan {
+pub(super) fn choose(plan: Plan, session: &Session, notices: &mut Vec<Notice>) -> PhysicalPlan {
     let is_equivalent =
         !plan.source.upstream_watermark && !matches!(&plan.body, Body::Aggregate(it) if !is_supported(it));
     usable(|| lower(&plan), is_equivalent, session, notices).map_or_else(|| plan.into(), PhysicalPlan::from)
@@ -67,7 +67,7 @@ fn usable(
     graph: impl FnOnce() -> Graph,
     is_equivalent: bool,
     session: &Session,
-    notices: &mut Vec<String>,
+    notices: &mut Vec<Notice>,
 ) -> Option<Graph> {
     if !session.corrections().lowers_linear_plans {
         return None;

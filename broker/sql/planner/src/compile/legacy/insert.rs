@@ -2,6 +2,7 @@
 
 use super::query;
 use crate::compile::catalog::Catalog;
+use crate::compile::context::CompileContext;
 use crate::compile::insert::resolve_source;
 use crate::compile::insert_select::{check_target_accepts_updates, match_target};
 use crate::compile::query::flatten;
@@ -17,10 +18,11 @@ pub(in crate::compile) fn insert(
     query: &Query,
     catalog: &Catalog,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<Compiled, Error> {
     let target = resolve_source(into, catalog)?;
     let query = &flatten(query)?;
-    let mut planned = query::plan(query, catalog, session)?;
+    let mut planned = query::plan(query, catalog, session, context)?;
     if let Body::Aggregate(aggregate) = &planned.plan.body {
         check_target_accepts_updates(aggregate, target, query)?;
     }
@@ -29,7 +31,7 @@ pub(in crate::compile) fn insert(
         return Err(error.expected("CREATE STREAM joined AS SELECT ... JOIN ..., and INSERT INTO a SELECT over that"));
     }
     let Plan { body, output, .. } = &mut planned.plan;
-    match_target((target, columns), fields_mut(body), &planned.columns, output, query, session)?;
+    match_target((target, columns), fields_mut(body), &planned.columns, output, query, session, context)?;
     let action = Action::Insert {
         plan: super::engine::choose(planned.plan, session, &mut planned.notices),
         into: target.name.clone(),

@@ -4,6 +4,7 @@
 use super::query::{PlannedQuery, prune_columns, source};
 use crate::compile::ResultColumn;
 use crate::compile::catalog::{Catalog, Definition, SourceKind};
+use crate::compile::context::CompileContext;
 use crate::compile::fields::ResultFields;
 use crate::compile::output::{key_format_of, output_of};
 use crate::compile::query::{Item, ItemValue, check_ungrouped, implicit_name, items_in_scopes, scope_of, source_from};
@@ -57,11 +58,12 @@ pub(super) fn plan(
     catalog: &Catalog,
     session: &Session,
     used_columns: Option<&[(usize, String)]>,
+    context: &CompileContext,
 ) -> Result<PlannedQuery, Error> {
     check_supported(query, stream)?;
     let table = resolve_table(clause, stream, catalog)?;
-    let stream_scope = scope_of(query, stream, session)?;
-    let table_scope = Scope::new(table, clause.alias.as_ref(), session).shifted(FIRST_TABLE_COLUMN);
+    let stream_scope = scope_of(query, stream, session, context)?;
+    let table_scope = Scope::new(table, clause.alias.as_ref(), session, context).shifted(FIRST_TABLE_COLUMN);
     let sides = JoinScopes { stream: &stream_scope, table: &table_scope };
     let (keys, table_keys) = keys(clause, table, sides, session)?;
     if let Some(as_of) = &clause.as_of {
@@ -94,7 +96,7 @@ pub(super) fn plan(
         });
     }
     let items = match used_columns {
-        None => items_in_scopes(query, &[&stream_scope, &table_scope], session)?,
+        None => items_in_scopes(query, &[&stream_scope, &table_scope], session, context)?,
         Some(used_columns) => {
             let all_columns: Vec<_> = stream_scope.declared_columns().chain(table_scope.declared_columns()).collect();
             let item = |(index, name): &(usize, String)| {
@@ -113,7 +115,7 @@ pub(super) fn plan(
     let source = source(query, stream, session);
     let explode = stream_scope.exploded();
     let body = Body::Join(Box::new(join));
-    let output = output_of(stream, body.fields(), false, key_format, session.rules(stream.dialect));
+    let output = output_of(stream, body.fields(), false, key_format, session.rules(stream.dialect), context);
     let mut plan = Plan { source, filter: stream_filter, explode, body, output };
     plan.source.columns = prune_columns(&mut plan, stream);
     Ok(PlannedQuery {
@@ -395,6 +397,10 @@ impl Resolver for JoinResolver<'_> {
         self.sides.stream.rules
     }
 
+    fn context(&self) -> CompileContext {
+        self.sides.stream.context.clone()
+    }
+
     /// An expression that uses only the stream becomes one value of the stream's projection: the
     /// source stage evaluates it, and rejects a row for which it fails.
     fn compile_whole(&mut self, expr: &ast::Expr) -> Result<Option<TypedExpr>, Error> {
@@ -420,6 +426,10 @@ impl Resolver for JoinResolver<'_> {
 impl Resolver for SideResolver<'_> {
     fn rules(&self) -> DialectRules {
         self.sides.stream.rules
+    }
+
+    fn context(&self) -> CompileContext {
+        self.sides.stream.context.clone()
     }
 
     fn resolve_name(&mut self, expr: &ast::Expr) -> Result<TypedExpr, Error> {

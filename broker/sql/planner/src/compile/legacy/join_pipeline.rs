@@ -5,6 +5,7 @@ use super::join;
 use super::output::output_definition;
 use super::query::{self, PlannedQuery};
 use crate::compile::catalog::{Catalog, Definition, DefinitionColumn};
+use crate::compile::context::CompileContext;
 use crate::compile::scope::Scope;
 use crate::compile::session::Session;
 use crate::sql::{Error, JoinClause, Query};
@@ -19,6 +20,7 @@ pub(super) fn plan(
     stream: &Definition,
     catalog: &Catalog,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<PlannedQuery, Error> {
     if query.unnest().is_some() {
         let error =
@@ -27,7 +29,7 @@ pub(super) fn plan(
     }
     let table = join::resolve_table(clause, stream, catalog)?;
     let joined_row = combined_row(stream, table);
-    let scope = Scope::new(&joined_row, query.alias(), session);
+    let scope = Scope::new(&joined_row, query.alias(), session, context);
     let scope = scope.with_joined_table(stream.columns.len(), table, clause.alias.as_ref());
     // Each pipeline has its own savepoint. Any other start position applies to the join, and the
     // downstream pipeline reads all of the join's output.
@@ -42,7 +44,7 @@ pub(super) fn plan(
         start: downstream_start,
         ..query.clone()
     };
-    let mut planned = query::plan_in_scope(&downstream_query, &joined_row, scope, session)?;
+    let mut planned = query::plan_in_scope(&downstream_query, &joined_row, scope, session, context)?;
     let used_columns = &planned.plan.source.columns;
     if let Some(column) =
         used_columns.iter().find(|column| matches!(column.origin, ColumnOrigin::RowPartition | ColumnOrigin::RowOffset))
@@ -73,7 +75,7 @@ pub(super) fn plan(
         start: join_start,
         ..query.clone()
     };
-    let mut upstream_join = join::plan(&join_query, clause, stream, catalog, session, Some(&used_columns))?;
+    let mut upstream_join = join::plan(&join_query, clause, stream, catalog, session, Some(&used_columns), context)?;
     (upstream_join.plan.output.key_format, upstream_join.plan.output.value_format) = (Format::Json, Format::Json);
     planned.notices.append(&mut upstream_join.notices);
     planned.upstream_join = Some(Box::new(upstream_join));

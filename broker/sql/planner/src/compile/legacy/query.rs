@@ -4,6 +4,7 @@ use super::body;
 use super::output::has_window;
 use crate::compile::ResultColumn;
 use crate::compile::catalog::{Catalog, Definition, SourceKind};
+use crate::compile::context::CompileContext;
 use crate::compile::edition::needs_newer_rules;
 use crate::compile::grouped::{is_grouped, row_expressions};
 use crate::compile::output::output_of;
@@ -30,7 +31,12 @@ pub(super) struct PlannedQuery {
 }
 
 /// Plans a query over a stream.
-pub(super) fn plan(query: &Query, catalog: &Catalog, session: &Session) -> Result<PlannedQuery, Error> {
+pub(super) fn plan(
+    query: &Query,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<PlannedQuery, Error> {
     check_supported(query)?;
     if !query.min_offsets.is_empty() {
         return Err(Error::at(query.at, "AT LEAST OFFSET is only allowed in a pull query, without EMIT"));
@@ -46,11 +52,11 @@ pub(super) fn plan(query: &Query, catalog: &Catalog, session: &Session) -> Resul
     if let Some(clause) = &query.join() {
         let needs_two_pipelines = is_grouped(query) || query.has_over || query.window.is_some();
         return match needs_two_pipelines {
-            true => super::join_pipeline::plan(query, clause, definition, catalog, session),
-            false => super::join::plan(query, clause, definition, catalog, session, None),
+            true => super::join_pipeline::plan(query, clause, definition, catalog, session, context),
+            false => super::join::plan(query, clause, definition, catalog, session, None, context),
         };
     }
-    plan_in_scope(query, definition, scope_of(query, definition, session)?, session)
+    plan_in_scope(query, definition, scope_of(query, definition, session, context)?, session, context)
 }
 
 /// Plans a query whose names are resolved in `scope`. Any join has already been split off.
@@ -59,6 +65,7 @@ pub(super) fn plan_in_scope(
     definition: &Definition,
     scope: Scope,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<PlannedQuery, Error> {
     let filter = query.select.selection.as_ref();
     let filter = filter.map(|filter| condition(filter, &mut RowResolver(&scope))).transpose()?;
@@ -75,7 +82,7 @@ pub(super) fn plan_in_scope(
     let mut source = source(query, definition, session);
     source.final_results_only = definition.has_final_results() && body.is_shuffled();
     let rules = session.rules(definition.dialect);
-    let mut output = output_of(definition, body.fields(), has_window(&body), key_format, rules);
+    let mut output = output_of(definition, body.fields(), has_window(&body), key_format, rules, context);
     output.is_table = is_aggregation || definition.kind == SourceKind::Table;
     let keeps_key = matches!(&body, Body::Project { key, .. } if rules.has_flink_records || !key.is_empty());
     if keeps_key && query.partition_by.is_empty() && rules.corrections.preserves_records {

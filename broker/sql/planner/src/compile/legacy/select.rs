@@ -4,6 +4,7 @@ use super::join_pipeline::connect;
 use super::lower::lower_query;
 use super::query::{self, PlannedQuery};
 use crate::compile::catalog::{Catalog, Definition, Dialect, SourceKind};
+use crate::compile::context::CompileContext;
 use crate::compile::edition::needs_newer_rules;
 use crate::compile::fields::selected;
 use crate::compile::logical::lineage::Lineage;
@@ -22,10 +23,11 @@ pub(in crate::compile) fn select(
     catalog: &Catalog,
     session: &Session,
     reads_existing_rows: bool,
+    context: &CompileContext,
 ) -> Result<Compiled, Error> {
     if query.from.is_none() {
         check_supported(&flatten(query)?)?;
-        return bind::client_query(&query.only_items()?, catalog, session, true);
+        return bind::client_query(&query.only_items()?, catalog, session, true, context);
     }
     if session.is_batch_mode() {
         return Err(needs_newer_rules(query.at, "'execution.runtime-mode'='batch'"));
@@ -34,13 +36,13 @@ pub(in crate::compile) fn select(
     let source = source_of(query, catalog)?;
     let is_table = source.materialized || source.kind == SourceKind::Table;
     if is_table && query.emit.is_none() && query.window.is_none() && query.join().is_none() {
-        return Ok(Compiled { action: pull(query, catalog, session)?, notices: Vec::new() });
+        return Ok(Compiled { action: pull(query, catalog, session, context)?, notices: Vec::new() });
     }
     let is_snapshot_query = query.emit.is_none() && source.dialect == Dialect::Ksql;
     if is_snapshot_query && (crate::compile::grouped::is_grouped(query) || query.has_over || query.window.is_some()) {
         return Err(missing_emit_error(source, query.source().map_or(query.at, |from| from.at)));
     }
-    let mut planned = query::plan(query, catalog, session)?;
+    let mut planned = query::plan(query, catalog, session, context)?;
     if is_snapshot_query || reads_existing_rows {
         // Without EMIT, return only the rows that currently exist, as ksqlDB does.
         planned.plan.source.bounded = true;

@@ -9,10 +9,11 @@ use leat_values::logical::LogicalType;
 
 use super::TypeOrigin;
 use super::lineage::Lineage;
+use crate::compile::Action;
 use crate::compile::catalog::{Catalog, Definition};
+use crate::compile::context::CompileContext;
 use crate::compile::schemas::{Part, derive_with_logical_types};
 use crate::compile::session::Session;
-use crate::compile::{Action, notices};
 use crate::notice::{Code, Notice};
 use crate::sql::Error;
 
@@ -36,21 +37,27 @@ impl Definition {
 }
 
 /// Completes the action of a statement with logical types.
-pub(in crate::compile) fn finish(action: &mut Action, catalog: &Catalog) -> Result<(), Error> {
+pub(in crate::compile) fn finish(
+    action: &mut Action,
+    catalog: &Catalog,
+    context: &CompileContext,
+) -> Result<(), Error> {
     match action {
         Action::Create { plan, definition, .. } => {
             derive_with_logical_types(plan.output_mut(), definition)?;
-            describe_records(plan, definition);
-            report_losses(definition, plan);
+            describe_records(plan, definition, context);
+            report_losses(definition, plan, context);
         }
-        Action::Insert { into, plan } => catalog.get(into).into_iter().for_each(|target| report_losses(target, plan)),
+        Action::Insert { into, plan } => {
+            catalog.get(into).into_iter().for_each(|target| report_losses(target, plan, context))
+        }
         _ => {}
     }
     Ok(())
 }
 
 /// JSON has no schema, so a header has the types, unless they were only guessed from JSON.
-fn describe_records(plan: &mut PhysicalPlan, output: &Definition) {
+fn describe_records(plan: &mut PhysicalPlan, output: &Definition, context: &CompileContext) {
     use LogicalType::{Array, BigInt, Boolean, Date, Double, Integer, Null, String, Struct, Timestamp};
     let fields = output.logical_fields(Part::Value);
     let needs_name = |it: &LogicalType| {
@@ -64,7 +71,7 @@ fn describe_records(plan: &mut PhysicalPlan, output: &Definition) {
     {
         sink.column_types = describe_columns(&fields);
         if sink.column_types.is_none() {
-            notices::add(Notice::warning(
+            context.note(Notice::warning(
                 Code::InexactValue,
                 format!(
                     "the names and types of the columns exceed the 64 KiB of a leat.columns header, so topic {} \
@@ -77,7 +84,7 @@ fn describe_records(plan: &mut PhysicalPlan, output: &Definition) {
 }
 
 /// What a registered schema loses is known only when the registry has chosen it.
-fn report_losses(output: &Definition, plan: &PhysicalPlan) {
+fn report_losses(output: &Definition, plan: &PhysicalPlan, context: &CompileContext) {
     // A format holds what is read from it. The pipeline reports the values that it computes and loses.
     let encoding = |format: Format| format.schema_format().map(|it| it.encoding);
     let converts = plan.sources().any(|source| encoding(source.value_format) != encoding(output.value_format));
@@ -88,7 +95,7 @@ fn report_losses(output: &Definition, plan: &PhysicalPlan) {
         let affected = fields.iter().filter(|(_, it)| it.contains(&is_affected));
         let names: Vec<&str> = affected.map(|(name, _)| name.as_str()).collect();
         if !names.is_empty() {
-            notices::add(Notice::warning(Code::InexactValue, format!("{loss} in '{}'. {remedy}.", names.join("', '"))));
+            context.note(Notice::warning(Code::InexactValue, format!("{loss} in '{}'. {remedy}.", names.join("', '"))));
         }
     };
     for (part, format) in [(Part::Key, output.key_format), (Part::Value, output.value_format)] {
@@ -96,7 +103,7 @@ fn report_losses(output: &Definition, plan: &PhysicalPlan) {
             && let [(name, data_type)] = &output.logical_fields(part)[..]
             && data_type.data_type().is_micros()
         {
-            notices::add(Notice::warning(
+            context.note(Notice::warning(
                 Code::InexactValue,
                 format!(
                     "KAFKA writes '{name}' as text, to keep its microseconds. A time with milliseconds is a 64-bit integer."

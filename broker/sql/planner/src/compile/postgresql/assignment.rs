@@ -8,6 +8,7 @@ use sqlparser::ast;
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
+use crate::compile::context::CompileContext;
 use crate::compile::parameters;
 use crate::compile::scope::Scope;
 use crate::compile::session::DialectRules;
@@ -27,9 +28,14 @@ impl Assignment {
         Assignment { pg_type: PgType::of(column), cast: type_name(column).and_then(parse) }
     }
 
-    pub(in crate::compile) fn apply(&self, value: &ast::Expr, rules: DialectRules) -> Result<ast::Expr, Error> {
-        parameters::declare(value, || Some(self.pg_type));
-        self.check(value, rules)?;
+    pub(in crate::compile) fn apply(
+        &self,
+        value: &ast::Expr,
+        rules: DialectRules,
+        context: &CompileContext,
+    ) -> Result<ast::Expr, Error> {
+        parameters::declare(value, || Some(self.pg_type), context);
+        self.check(value, rules, context)?;
         Ok(match (value, &self.cast) {
             (ast::Expr::Identifier(word), _)
                 if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("DEFAULT") =>
@@ -47,13 +53,14 @@ impl Assignment {
     }
 
     /// Only an explicit cast converts between numbers and booleans.
-    fn check(&self, value: &ast::Expr, rules: DialectRules) -> Result<(), Error> {
+    fn check(&self, value: &ast::Expr, rules: DialectRules, context: &CompileContext) -> Result<(), Error> {
         let refused = match self.pg_type.category() {
             'B' => Type::Integer,
             'N' => Type::Boolean,
             _ => return Ok(()),
         };
-        if compile_expr(value, &mut RowResolver(&Scope::empty(rules))).is_ok_and(|it| it.data_type == refused) {
+        if compile_expr(value, &mut RowResolver(&Scope::empty(rules, context))).is_ok_and(|it| it.data_type == refused)
+        {
             let message = format!("the column has the type {}, but this is a {refused}", self.pg_type.sql_name());
             return Err(Error::of(SqlState::DATATYPE_MISMATCH, location_of(value), message).expected("a cast"));
         }

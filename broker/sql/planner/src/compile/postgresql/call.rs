@@ -4,6 +4,7 @@
 use super::cast::{check_text, convert};
 use super::conditional::{self, common_element, element_type, to_element};
 use super::operand::{Kind, Operand, Scale, WIDE_SCALE, apply, constant};
+use crate::compile::context::CompileContext;
 use crate::compile::overload::with_pattern_classes;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
@@ -28,23 +29,28 @@ pub(in crate::compile) fn function(
     arguments: &[TypedExpr],
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<Option<TypedExpr>, Error> {
     let operands = || arguments.iter().cloned().map(Operand::from).collect();
     let result = match name {
         _ if !rules.has_postgres_types => return Ok(None),
 
-        _ if conditional::FUNCTIONS.contains(&name) => conditional::function(name, operands(), rules, at)?,
-        "QUOTE_LITERAL" | "QUOTE_NULLABLE" if let [value] = arguments => {
-            resolve(name, vec![convert(value.clone().into(), &Kind::Text.into(), rules, at)?], rules, at)?
-        }
+        _ if conditional::FUNCTIONS.contains(&name) => conditional::function(name, operands(), rules, at, context)?,
+        "QUOTE_LITERAL" | "QUOTE_NULLABLE" if let [value] = arguments => resolve(
+            name,
+            vec![convert(value.clone().into(), &Kind::Text.into(), rules, at, context)?],
+            rules,
+            at,
+            context,
+        )?,
         "TO_CHAR" if arguments.first().is_some_and(|first| Operand::from(first.clone()).kind == Kind::Real) => {
             return Err(Error::unsupported(at, "TO_CHAR is not supported for REAL").expected("a cast to NUMERIC"));
         }
         "ARRAY_LOWER" | "ARRAY_UPPER" | "ARRAY_POSITION" if let [array, _] = arguments => {
-            let index = resolve(name, operands(), rules, at)?;
+            let index = resolve(name, operands(), rules, at, context)?;
             Operand { expr: crate::compile::system::shift_index(&array.expr, index.expr, -1), ..index }
         }
-        _ if is_function(name, rules) => resolve(name, operands(), rules, at)?,
+        _ if is_function(name, rules) => resolve(name, operands(), rules, at, context)?,
         _ => return Ok(None),
     };
     Ok(Some(result.into_typed()))
@@ -56,9 +62,10 @@ pub(in crate::compile) fn borrowed_function(
     arguments: &[TypedExpr],
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     rules.corrections.require_extended_syntax(name, at)?;
-    resolve(name, arguments.iter().cloned().map(Operand::from).collect(), rules, at).map(Operand::into_typed)
+    resolve(name, arguments.iter().cloned().map(Operand::from).collect(), rules, at, context).map(Operand::into_typed)
 }
 
 pub(super) fn resolve(
@@ -66,6 +73,7 @@ pub(super) fn resolve(
     arguments: Vec<Operand>,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<Operand, Error> {
     let overloads = rules.library().postgres_candidates(name);
     let ranked = overloads.iter().rev().filter_map(|function| Some((rank(function, &arguments, rules)?, *function)));
@@ -90,7 +98,7 @@ pub(super) fn resolve(
         if name == "SCALE" || parameter == Parameter::TextArray {
             check_text(&argument, at)?;
         }
-        converted.push(convert_argument(argument, parameter, &element, integer, rules, at)?);
+        converted.push(convert_argument(argument, parameter, &element, integer, rules, at, context)?);
     }
     let types: Vec<Type> = converted.iter().map(|argument| argument.data_type.clone()).collect();
     let call = |arguments: Vec<Operand>| {
@@ -101,7 +109,7 @@ pub(super) fn resolve(
         (Returns::First, Some(Parameter::Number)) => Ok(numeric_result(function.name(), converted, call)),
         (Returns::First, Some(Parameter::BigInt)) => {
             let kind = if matches!(name, "GCD" | "LCM") { integer.max(Kind::Integer) } else { integer };
-            convert(Operand::new(call(converted), Type::BigInt), &kind.into(), rules, at)
+            convert(Operand::new(call(converted), Type::BigInt), &kind.into(), rules, at, context)
         }
         _ if is_real => Ok(Operand { kind: Kind::Real, ..Operand::new(call(converted), Type::Double) }),
         (result, _) => Ok(Operand::new(call(converted), result.of(&types))),
@@ -178,6 +186,7 @@ fn convert_argument(
     integer: Kind,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<Operand, Error> {
     let target = match parameter {
         Parameter::CastToText if argument.data_type == Type::Boolean => {
@@ -191,10 +200,10 @@ fn convert_argument(
         Parameter::Double => Kind::Double.into(),
         Parameter::Bytes => Type::Bytes.into(),
         Parameter::Array | Parameter::SameArray | Parameter::TextArray => Type::Array(element.clone().into()).into(),
-        Parameter::Element => return to_element(argument, element, rules, at),
+        Parameter::Element => return to_element(argument, element, rules, at, context),
         _ => return Ok(argument),
     };
-    convert(argument, &target, rules, at)
+    convert(argument, &target, rules, at, context)
 }
 
 /// Gives a `numeric` result the smallest scale that is known to hold it.

@@ -2,6 +2,7 @@
 
 use super::operand::{Kind, Operand, Scale, WIDE_SCALE, apply, constant, integer, typed_call};
 use crate::compile::coerce::{cast_with, precision_and_scale};
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::system::{self, Marker};
@@ -37,7 +38,12 @@ impl From<Type> for Target {
 }
 
 /// Parses the name of a type; `None` in other dialects, and for a type of time or a logical one such as `UUID`.
-pub(in crate::compile) fn parse_target(text: &str, rules: DialectRules, at: Location) -> Result<Option<Target>, Error> {
+pub(in crate::compile) fn parse_target(
+    text: &str,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Option<Target>, Error> {
     if !rules.has_postgres_types || parse_type_name(text, at).is_ok_and(|name| name.is_extension) {
         return Ok(None);
     }
@@ -72,7 +78,9 @@ pub(in crate::compile) fn parse_target(text: &str, rules: DialectRules, at: Loca
         _ if element.is_none() && ["TIME", "DATE", "INTERVAL"].iter().any(|it| name.starts_with(it)) => {
             return Ok(None);
         }
-        _ => rules.resolve_type(&parse_type_name(if scalar.contains(['<', '(']) { text } else { scalar }, at)?).into(),
+        _ => rules
+            .resolve_type(&parse_type_name(if scalar.contains(['<', '(']) { text } else { scalar }, at)?, context)
+            .into(),
     };
     Ok(Some(match (element, target.data_type.clone()) {
         (None, _) => target,
@@ -89,9 +97,17 @@ pub(in crate::compile) fn cast(
     lenient: bool,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     if Marker::of(&value.expr).is_some() {
-        return system::cast_from(value, &to.data_type, rules, at, &|plain| cast(plain, to, lenient, rules, at));
+        return system::cast_from(
+            value,
+            &to.data_type,
+            rules,
+            at,
+            &|plain| cast(plain, to, lenient, rules, at, context),
+            context,
+        );
     }
     let mut operand = Operand::from(value);
     if lenient && operand.kind == Kind::Unknown {
@@ -100,10 +116,13 @@ pub(in crate::compile) fn cast(
     // An error of the operand is not one of the cast, so the operand is evaluated first.
     let is_computed = lenient && !matches!(operand.expr, Expr::Column(_) | Expr::Literal(_));
     let computed = is_computed.then(|| std::mem::replace(&mut operand.expr, Expr::Column(0)));
-    operand = convert(operand, to, rules, at)?;
+    operand = convert(operand, to, rules, at, context)?;
     if let Some(length) = to.length {
         let name = if to.kind == Kind::Char { "RPAD" } else { "LEFT" };
-        operand = Operand { kind: to.kind, ..super::call::resolve(name, vec![operand, integer(length)], rules, at)? };
+        operand = Operand {
+            kind: to.kind,
+            ..super::call::resolve(name, vec![operand, integer(length)], rules, at, context)?
+        };
     }
     if lenient {
         operand.expr = Expr::OrNull(operand.expr.into());
@@ -115,11 +134,17 @@ pub(in crate::compile) fn cast(
 }
 
 /// Converts a value as a cast does. Callers decide whether that may happen implicitly.
-pub(super) fn convert(value: Operand, to: &Target, rules: DialectRules, at: Location) -> Result<Operand, Error> {
-    crate::compile::parameters::infer(&value.expr, || super::parameter::type_of_kind(to.kind, &to.data_type));
+pub(super) fn convert(
+    value: Operand,
+    to: &Target,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Operand, Error> {
+    crate::compile::parameters::infer(&value.expr, || super::parameter::type_of_kind(to.kind, &to.data_type), context);
     let from = value.value_type();
     let result = |expr| Ok(Operand { kind: to.kind, ..Operand::new(expr, to.data_type.clone()) });
-    let through = |expr, data_type| convert(Operand::new(expr, data_type), to, rules, at);
+    let through = |expr, data_type| convert(Operand::new(expr, data_type), to, rules, at, context);
     match (value.kind, to.kind) {
         (kind, _) if kind == to.kind && (from == to.data_type || to.data_type == NUMERIC) => Ok(value),
         (_, Kind::Numeric) if from == Type::Null && to.data_type == NUMERIC => {
@@ -128,7 +153,9 @@ pub(super) fn convert(value: Operand, to: &Target, rules: DialectRules, at: Loca
         _ if from == Type::Null => result(value.expr),
         (Kind::Char, Kind::Other) => through(value.expr, Type::String),
         (Kind::Char, _) => through(apply(&CHAR, value.expr), Type::String),
-        _ if is_temporal(&to.data_type) => result(time::convert(value.into_typed(), &to.data_type, rules, at)?),
+        _ if is_temporal(&to.data_type) => {
+            result(time::convert(value.into_typed(), &to.data_type, rules, at, context)?)
+        }
         _ if matches!(to.data_type, Type::Map(..) | Type::Struct(_))
             || matches!((&from, &to.data_type), (Type::Array(a), Type::Array(b)) if is_temporal(a) && is_temporal(b)) =>
         {
@@ -138,12 +165,12 @@ pub(super) fn convert(value: Operand, to: &Target, rules: DialectRules, at: Loca
         _ if !can_cast(&from, &to.data_type) => Err(impossible(&value, to, at)),
         (Kind::Real, Kind::Char | Kind::Text) => result(apply(&REAL_TO_TEXT, value.expr)),
         (Kind::Real, Kind::Numeric) => {
-            convert(Operand::varying(apply(&REAL_TO_NUMERIC, value.expr), WIDE_SCALE), to, rules, at)
+            convert(Operand::varying(apply(&REAL_TO_NUMERIC, value.expr), WIDE_SCALE), to, rules, at, context)
         }
         (_, Kind::Real) => result(apply(&REAL, value.expr)),
         (_, Kind::SmallInt) => result(apply(&SMALLINT, cast_value(value, &Type::Integer, at)?)),
         _ if to.data_type == NUMERIC => match precision_and_scale(&from) {
-            Some((precision, scale)) => convert(value, &Type::Decimal(precision, scale).into(), rules, at),
+            Some((precision, scale)) => convert(value, &Type::Decimal(precision, scale).into(), rules, at, context),
             None => Ok(Operand::varying(cast_value(value, &NUMERIC, at)?, WIDE_SCALE)),
         },
         _ => {

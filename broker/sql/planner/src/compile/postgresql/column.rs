@@ -2,7 +2,7 @@
 //! Where a column cannot hold what PostgreSQL has, the statement gets a notice.
 
 use super::operand::{Kind, apply, opaque};
-use crate::compile::notices;
+use crate::compile::context::CompileContext;
 use crate::compile::session::DialectRules;
 use crate::compile::system::{Marker, unmarked};
 use crate::notice::{Code, Notice};
@@ -18,8 +18,8 @@ use leat_values::value::{Type, Value};
 const TYPE_PRESERVING: [&str; 10] =
     ["MIN", "MAX", "ANY_VALUE", "FIRST_VALUE", "LAST_VALUE", "MODE", "PERCENTILE_DISC", "BIT_AND", "BIT_OR", "BIT_XOR"];
 
-pub(in crate::compile) fn note(difference: &str) {
-    notices::add(Notice::new(Code::Semantics, format!("Unlike in PostgreSQL, {difference}.")));
+pub(in crate::compile) fn note(difference: &str, context: &CompileContext) {
+    context.note(Notice::new(Code::Semantics, format!("Unlike in PostgreSQL, {difference}.")));
 }
 
 fn narrow_kind(expr: &Expr) -> Option<Kind> {
@@ -41,7 +41,7 @@ pub(super) fn narrow_type(expr: &Expr) -> Option<LogicalType> {
 }
 
 /// Gives `copy`, which reads a value of `original` from a column, the type of `original`.
-pub(in crate::compile) fn retyped(original: &Expr, copy: Expr) -> Expr {
+pub(in crate::compile) fn retyped(original: &Expr, copy: Expr, context: &CompileContext) -> Expr {
     if let Some(marker) = Marker::of(original) {
         return marker.apply(copy);
     }
@@ -54,7 +54,7 @@ pub(in crate::compile) fn retyped(original: &Expr, copy: Expr) -> Expr {
             {
                 return apply(&CHAR, Expr::Call(pad, vec![copy, length.clone()], None));
             }
-            note("a CHAR of unknown length loses its padding in a column: cast it to CHAR(n)");
+            note("a CHAR of unknown length loses its padding in a column: cast it to CHAR(n)", context);
             apply(&CHAR, copy)
         }
         _ => copy,
@@ -62,46 +62,46 @@ pub(in crate::compile) fn retyped(original: &Expr, copy: Expr) -> Expr {
 }
 
 /// Whether an expression is a column, possibly [`retyped`].
-pub(in crate::compile) fn is_column(expr: &Expr, column: usize) -> bool {
-    *expr == retyped(expr, Expr::Column(column))
+pub(in crate::compile) fn is_column(expr: &Expr, column: usize, context: &CompileContext) -> bool {
+    *expr == retyped(expr, Expr::Column(column), context)
 }
 
 /// The first of the values of one column, with its type only if the others have that too.
-pub(in crate::compile) fn representative(values: &[Expr], data_type: &Type) -> Expr {
-    let type_of = |value: &Expr| retyped(value, Expr::Column(0));
+pub(in crate::compile) fn representative(values: &[Expr], data_type: &Type, context: &CompileContext) -> Expr {
+    let type_of = |value: &Expr| retyped(value, Expr::Column(0), context);
     let first = &values[0];
     if values.iter().all(|it| matches!(it, Expr::Literal(Value::Null)) || type_of(it) == type_of(first)) {
         return first.clone();
     }
-    values.iter().for_each(|value| note_widened(value, "in a column with other types"));
+    values.iter().for_each(|value| note_widened(value, "in a column with other types", context));
     if narrow_kind(first).is_some() { opaque(first.clone(), data_type) } else { unmarked(first.clone()) }
 }
 
 /// Reports that a value loses its type in some place.
-pub(in crate::compile) fn note_widened(value: &Expr, place: &str) {
+pub(in crate::compile) fn note_widened(value: &Expr, place: &str, context: &CompileContext) {
     let change = match narrow_kind(value) {
         None => return,
         Some(Kind::SmallInt) => "a SMALLINT becomes an INTEGER",
         Some(Kind::Real) => "a REAL becomes DOUBLE PRECISION",
         Some(_) => "a CHAR(n) becomes TEXT without padding",
     };
-    note(&format!("{change} {place}"));
+    note(&format!("{change} {place}"), context);
 }
 
-pub(in crate::compile) fn note_stored(field: &Field) {
-    note_widened(&field.expr, "in a topic");
+pub(in crate::compile) fn note_stored(field: &Field, context: &CompileContext) {
+    note_widened(&field.expr, "in a topic", context);
 }
 
 /// Whether the result of an aggregate has to be [`retyped`] like its argument.
-pub(in crate::compile) fn aggregate_keeps_type(name: &str, argument: &Expr) -> bool {
+pub(in crate::compile) fn aggregate_keeps_type(name: &str, argument: &Expr, context: &CompileContext) -> bool {
     match (name, narrow_kind(argument)) {
         (_, None) => Marker::of(argument).is_some() && TYPE_PRESERVING.contains(&name),
         ("SUM", Some(Kind::Real)) => {
-            note("a sum of REAL values is rounded once, not after each row");
+            note("a sum of REAL values is rounded once, not after each row", context);
             true
         }
         ("ARRAY_AGG", _) => {
-            note_widened(argument, "in an array");
+            note_widened(argument, "in an array", context);
             false
         }
         _ => TYPE_PRESERVING.contains(&name),
@@ -109,7 +109,7 @@ pub(in crate::compile) fn aggregate_keeps_type(name: &str, argument: &Expr) -> b
 }
 
 /// Reports a result column that PostgreSQL could show with other days and hours.
-pub(in crate::compile) fn note_interval(field: &Field, rules: DialectRules) {
+pub(in crate::compile) fn note_interval(field: &Field, rules: DialectRules, context: &CompileContext) {
     let is_justified = match &field.expr {
         Expr::Call(function, ..) => function.name() == "JUSTIFY_HOURS",
         Expr::Literal(value) => value.as_int().is_none_or(|ms| ms / DAY_MS == 0),
@@ -117,6 +117,6 @@ pub(in crate::compile) fn note_interval(field: &Field, rules: DialectRules) {
     };
     let scalar = if let Type::Array(element) = &field.data_type { &**element } else { &field.data_type };
     if rules.has_postgres_times && scalar.is_interval() && !is_justified {
-        note("an interval is always shown as by JUSTIFY_HOURS, so 36 hours are 1 day 12:00:00");
+        note("an interval is always shown as by JUSTIFY_HOURS, so 36 hours are 1 day 12:00:00", context);
     }
 }

@@ -3,6 +3,7 @@
 use super::cast::{Target, convert};
 use super::operand::{Kind, Operand, Scale, WIDE_SCALE, apply, constant, fixed, typed_call};
 use crate::compile::coerce::{cast_to, common_type};
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::strict;
@@ -64,17 +65,33 @@ fn common_target(values: &[Operand], rules: DialectRules, at: Location) -> Resul
     })
 }
 
-fn convert_all(values: Vec<Operand>, to: &Target, rules: DialectRules, at: Location) -> Result<Vec<Operand>, Error> {
-    values.into_iter().map(|value| convert(value, to, rules, at)).collect()
+fn convert_all(
+    values: Vec<Operand>,
+    to: &Target,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Vec<Operand>, Error> {
+    values.into_iter().map(|value| convert(value, to, rules, at, context)).collect()
 }
 
-fn unify(values: Vec<Operand>, rules: DialectRules, at: Location) -> Result<Vec<Operand>, Error> {
+fn unify(
+    values: Vec<Operand>,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Vec<Operand>, Error> {
     let target = common_target(&values, rules, at)?;
-    convert_all(values, &target, rules, at)
+    convert_all(values, &target, rules, at, context)
 }
 
 /// Converts the operands of an operator, which works on `real` or `char(n)` only if all are that.
-pub(super) fn unify_operands(values: Vec<Operand>, rules: DialectRules, at: Location) -> Result<Vec<Operand>, Error> {
+pub(super) fn unify_operands(
+    values: Vec<Operand>,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Vec<Operand>, Error> {
     let common = common_target(&values, rules, at).map_err(|error| match error.state {
         state if state == Some(SqlState::DATATYPE_MISMATCH) => error.with_state(SqlState::UNDEFINED_FUNCTION),
         _ => error,
@@ -85,7 +102,7 @@ pub(super) fn unify_operands(values: Vec<Operand>, rules: DialectRules, at: Loca
         Kind::Char => Kind::Text.into(),
         _ => common,
     };
-    convert_all(values, &target, rules, at)
+    convert_all(values, &target, rules, at, context)
 }
 
 /// Converts values so that they compare as in PostgreSQL.
@@ -93,8 +110,9 @@ pub(in crate::compile) fn compared<const N: usize>(
     values: [TypedExpr; N],
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<[Expr; N], Error> {
-    let mut keys = keys(unify_operands(operands(values.into()), rules, at)?, rules).into_iter();
+    let mut keys = keys(unify_operands(operands(values.into()), rules, at, context)?, rules).into_iter();
     Ok(std::array::from_fn(|_| keys.next().unwrap_or(Expr::Literal(Value::Null))))
 }
 
@@ -103,11 +121,15 @@ pub(in crate::compile) fn listed(
     mut values: Vec<TypedExpr>,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<Vec<Expr>, Error> {
-    system::align(&mut values, rules, at)?;
+    system::align(&mut values, rules, at, context)?;
     let is_array = values.iter().skip(1).filter(|value| value.expr.is_constant()).count() > 1;
-    let unified =
-        if is_array { unify(operands(values), rules, at) } else { unify_operands(operands(values), rules, at) };
+    let unified = if is_array {
+        unify(operands(values), rules, at, context)
+    } else {
+        unify_operands(operands(values), rules, at, context)
+    };
     Ok(keys(unified?, rules))
 }
 
@@ -163,33 +185,40 @@ pub(in crate::compile) fn case(
     mut values: Vec<TypedExpr>,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     values.rotate_right(1);
     let build = |mut results: Vec<Expr>| {
         let otherwise = results.remove(0);
         Expr::Case(conditions.into_iter().zip(results).collect(), otherwise.into())
     };
-    Ok(choice(unify(operands(values), rules, at)?, build).into_typed())
+    Ok(choice(unify(operands(values), rules, at, context)?, build).into_typed())
 }
 
 /// Compiles a call of one of [`FUNCTIONS`].
-pub(super) fn function(name: &str, values: Vec<Operand>, rules: DialectRules, at: Location) -> Result<Operand, Error> {
+pub(super) fn function(
+    name: &str,
+    values: Vec<Operand>,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Operand, Error> {
     let function = match (name, values.len()) {
-        ("COALESCE", 1..) => return Ok(choice(unify(values, rules, at)?, Expr::Coalesce)),
-        ("NULLIF", 2) => return nullif(values, rules, at),
+        ("COALESCE", 1..) => return Ok(choice(unify(values, rules, at, context)?, Expr::Coalesce)),
+        ("NULLIF", 2) => return nullif(values, rules, at, context),
         ("GREATEST", 1..=ARGUMENTS_MAX) => &GREATEST,
         ("LEAST", 1..=ARGUMENTS_MAX) => &LEAST,
         (_, count) => return Err(Error::at(at, format!("{name} can't take {count} arguments"))),
     };
-    let values = unify(values, rules, at)?;
+    let values = unify(values, rules, at, context)?;
     let types = compared_type(name, &values[0], at)?;
     Ok(choice(values, |arguments| typed_call(function, arguments, types)))
 }
 
 /// The result has the type that the equality operator gives its first operand.
-fn nullif(values: Vec<Operand>, rules: DialectRules, at: Location) -> Result<Operand, Error> {
+fn nullif(values: Vec<Operand>, rules: DialectRules, at: Location, context: &CompileContext) -> Result<Operand, Error> {
     let (written, is_date) = (values[0].kind, values[0].data_type == Type::Date);
-    let mut values = unify_operands(values, rules, at)?;
+    let mut values = unify_operands(values, rules, at, context)?;
     let mut first = values.remove(0);
     if written == Kind::Real || (written.is_integer() && first.kind.is_integer()) {
         (first.kind, first.data_type) = (written, written.data_type());
@@ -209,8 +238,13 @@ fn compared_type(name: &str, value: &Operand, at: Location) -> Result<Vec<Type>,
 }
 
 /// Compiles `ARRAY[...]`.
-pub(super) fn array(values: Vec<TypedExpr>, rules: DialectRules, at: Location) -> Result<TypedExpr, Error> {
-    let values = unify(operands(values), rules, at)?;
+pub(super) fn array(
+    values: Vec<TypedExpr>,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<TypedExpr, Error> {
+    let values = unify(operands(values), rules, at, context)?;
     let mut element = Type::Null;
     for value in values.iter().filter(|it| it.kind != Kind::Numeric || it.expr != Expr::Literal(Value::Null)) {
         let unsupported = || Error::unsupported(at, format!("an array of this {} is not supported", value.type_name()));
@@ -219,7 +253,7 @@ pub(super) fn array(values: Vec<TypedExpr>, rules: DialectRules, at: Location) -
     if let (Type::Null, Some(first)) = (&element, values.first()) {
         element = first.data_type.clone();
     }
-    let elements = values.into_iter().map(|value| to_element(value, &element, rules, at).map(|it| it.expr));
+    let elements = values.into_iter().map(|value| to_element(value, &element, rules, at, context).map(|it| it.expr));
     Ok(TypedExpr::new(Expr::Array(elements.collect::<Result<_, _>>()?), Type::Array(element.into())))
 }
 
@@ -233,11 +267,17 @@ pub(super) fn element_type(value: &Operand) -> Option<Type> {
 }
 
 /// Converts a value to the type of an array's elements.
-pub(super) fn to_element(value: Operand, element: &Type, rules: DialectRules, at: Location) -> Result<Operand, Error> {
+pub(super) fn to_element(
+    value: Operand,
+    element: &Type,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Operand, Error> {
     if *element == Type::Decimal(DIGITS_MAX, WIDE_SCALE) {
-        return Ok(Operand::padded(convert(value, &Kind::Numeric.into(), rules, at)?.expr));
+        return Ok(Operand::padded(convert(value, &Kind::Numeric.into(), rules, at, context)?.expr));
     }
-    convert(value, &element.clone().into(), rules, at)
+    convert(value, &element.clone().into(), rules, at, context)
 }
 
 /// Like [`array`], and keeps the type of elements that are all `smallint` or `real`.
@@ -246,13 +286,15 @@ pub(in crate::compile) fn narrow_array(
     resolver: &dyn Resolver,
     at: Location,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let rules = resolver.rules();
     let narrow = operands(values.iter().map(|it| super::narrowed(it.clone(), resolver)).collect());
     let (kind, pg_type) = match common_target(&narrow, rules, at).map(|it| it.kind) {
         Ok(kind @ Kind::SmallInt) => (kind, PgType::INT2_ARRAY),
         Ok(kind @ Kind::Real) => (kind, PgType::FLOAT4_ARRAY),
-        _ => return array(values, rules, at),
+        _ => return array(values, rules, at, context),
     };
-    let elements = unify(narrow, rules, at)?.into_iter().map(|it| super::displayed(it.into_typed().expr)).collect();
+    let elements =
+        unify(narrow, rules, at, context)?.into_iter().map(|it| super::displayed(it.into_typed().expr)).collect();
     Ok(super::marked_as(TypedExpr::new(Expr::Array(elements), Type::Array(kind.data_type().into())), pg_type))
 }

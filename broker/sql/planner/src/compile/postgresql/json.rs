@@ -14,6 +14,7 @@ use super::operand::{Operand, Scale};
 use super::traced::{internal, is_unknown, logical_type, marked_as, parsed, pg_type, unmarked, with_type};
 use crate::compile::call::value;
 use crate::compile::coerce::coerce;
+use crate::compile::context::CompileContext;
 use crate::compile::lambda::with_values;
 use crate::compile::parameters::infer;
 use crate::compile::scope::TypedExpr;
@@ -70,7 +71,7 @@ pub(super) fn to_document(value: TypedExpr, to: PgType, resolver: &dyn Resolver)
 /// What the text of a document is compared by. Other values stay as they are.
 pub(in crate::compile) fn sort_key(value: TypedExpr, resolver: &dyn Resolver) -> TypedExpr {
     if resolver.rules().has_postgres_types && matches!(value.data_type, Type::Array(_) | Type::Struct(_)) {
-        note_text_equality(&logical_type(&value, resolver));
+        note_text_equality(&logical_type(&value, resolver), &resolver.context());
     }
     if value.data_type != Type::String || !is_document(&value, resolver) {
         return value;
@@ -88,11 +89,12 @@ pub(in crate::compile) fn group_key(key: &Field, resolver: &dyn Resolver) -> Fie
 }
 
 /// Gives a notice if values that are told apart without [`sort_key`] contain documents.
-pub(in crate::compile) fn note_text_equality(logical_type: &LogicalType) {
+pub(in crate::compile) fn note_text_equality(logical_type: &LogicalType, context: &CompileContext) {
     if logical_type.contains(&|it| matches!(it, LogicalType::Json | LogicalType::Postgres(PgType::JSONB, _))) {
         super::note(
             "GROUP BY, DISTINCT, set operations, arrays and structs compare JSONB as text, so 1 is not 1.0, \
              and a topic's key order and spacing can count unless the column is cast with ::jsonb",
+            context,
         );
     }
 }
@@ -128,11 +130,12 @@ pub(in crate::compile) fn choice(
 
 /// An operand that has to be a document, with its type.
 fn operand(value: &TypedExpr, default: PgType, resolver: &dyn Resolver, at: Location) -> Result<(Expr, PgType), Error> {
-    infer(&value.expr, || Some(default));
+    let context = &resolver.context();
+    infer(&value.expr, || Some(default), context);
     match pg_type(value, resolver) {
         own @ (PgType::JSON | PgType::JSONB) => Ok((text_of(value.clone(), resolver), own)),
         _ if is_unknown(value) || value.data_type == Type::Null => {
-            Ok((parsed(value.expr.clone(), default, resolver.rules(), at)?.expr, default))
+            Ok((parsed(value.expr.clone(), default, resolver.rules(), at, context)?.expr, default))
         }
         other => Err(Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("this is a {}, not JSON", other.sql_name()))
             .expected("x::jsonb for text, or to_jsonb(x)")),
@@ -152,6 +155,7 @@ pub(in crate::compile) fn operator(
     resolver: &dyn Resolver,
     at: Location,
 ) -> Result<Option<TypedExpr>, Error> {
+    let context = &resolver.context();
     use BinaryOperator::{ArrowAt, AtArrow, HashArrow, HashLongArrow, LongArrow, Question, StringConcat};
     let is_jsonb = |it: &TypedExpr| pg_type(it, resolver) == PgType::JSONB;
     let fits = |it: &TypedExpr| is_unknown(it) || it.data_type == Type::Null || is_jsonb(it);
@@ -172,19 +176,19 @@ pub(in crate::compile) fn operator(
     Ok(Some(match op {
         AtArrow => boolean(internal("JSONB_CONTAINS", [whole, other()?])),
         ArrowAt => boolean(internal("JSONB_CONTAINS", [other()?, whole])),
-        Question => boolean(internal("JSONB_EXISTS", [whole, coerce(right.clone(), &Type::String, at)?])),
+        Question => boolean(internal("JSONB_EXISTS", [whole, coerce(right.clone(), &Type::String, at, context)?])),
         StringConcat => marked_as(TypedExpr::new(internal("JSONB_CONCAT", [whole, other()?]), Type::String), from),
         HashArrow | HashLongArrow => {
             let path = match is_unknown(right) {
-                true => parsed(right.expr.clone(), PgType::TEXT_ARRAY, resolver.rules(), at)?.expr,
-                false => coerce(right.clone(), &Type::Array(Type::String.into()), at)?,
+                true => parsed(right.expr.clone(), PgType::TEXT_ARRAY, resolver.rules(), at, context)?.expr,
+                false => coerce(right.clone(), &Type::Array(Type::String.into()), at, context)?,
             };
             extracted(internal("JSON_EXTRACT_PATH", [whole, path]), from, *op == HashLongArrow)
         }
         _ => {
             let key = match right.data_type {
                 Type::Integer | Type::BigInt => right.expr.clone(),
-                _ => coerce(right.clone(), &Type::String, at)?,
+                _ => coerce(right.clone(), &Type::String, at, context)?,
             };
             extracted(internal("JSON_MEMBER", [whole, key]), from, *op == LongArrow)
         }
@@ -198,9 +202,10 @@ pub(in crate::compile) fn function(
     resolver: &dyn Resolver,
     at: Location,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let to = type_in_name(name);
     let list = |values: &[TypedExpr]| Expr::Array(values.iter().map(|it| text_of(it.clone(), resolver)).collect());
-    let text = |it: &TypedExpr| coerce(it.clone(), &Type::String, at);
+    let text = |it: &TypedExpr| coerce(it.clone(), &Type::String, at, context);
     let json = |it: &TypedExpr| operand(it, to, resolver, at).map(|it| it.0);
     Ok(match (suffix(name).unwrap_or(name), arguments) {
         ("PG_TYPEOF", [it]) if is_unknown(it) || it.data_type == Type::Null => value("unknown"),

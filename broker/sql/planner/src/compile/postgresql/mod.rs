@@ -60,16 +60,19 @@ pub(super) fn applies<'a>(rules: DialectRules, values: impl IntoIterator<Item = 
 
 /// Compiles the forms whose syntax alone has another meaning in PostgreSQL.
 pub(super) fn compile(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Option<TypedExpr>, Error> {
+    let context = &resolver.context();
     let (rules, at) = (resolver.rules(), location_of(expr));
     if !rules.has_postgres_types {
         return Ok(None);
     }
-    parameter::infer_cast(expr);
+    parameter::infer_cast(expr, context);
     if let Some(typed) = super::system::compile(expr, resolver)? {
         return Ok(Some(typed));
     }
     let cast_text = |text: &str, type_name: &str| {
-        parse_target(type_name, rules, at)?.map(|to| cast(super::call::value(text), &to, false, rules, at)).transpose()
+        parse_target(type_name, rules, at, context)?
+            .map(|to| cast(super::call::value(text), &to, false, rules, at, context))
+            .transpose()
     };
     match expr {
         ast::Expr::Value(value) => match &value.value {

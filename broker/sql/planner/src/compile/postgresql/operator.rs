@@ -6,6 +6,7 @@ use super::conditional::unify_operands;
 use super::operand::{Kind, Operand, Scale, WIDE_SCALE, apply, integer};
 use super::pattern;
 use crate::compile::coerce::{exact_literal_type, precision_and_scale};
+use crate::compile::context::CompileContext;
 use crate::compile::number::numeric_type;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
@@ -43,27 +44,36 @@ pub(in crate::compile) fn binary(
     right: TypedExpr,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     let symbol = op.to_string();
     rules.corrections.require_extended_syntax(&format!("the operator '{symbol}'"), at)?;
     if symbol == "^" {
-        return crate::compile::call::function("POWER", rules, vec![left, right], at);
+        return crate::compile::call::function("POWER", rules, vec![left, right], at, context);
     }
     let (left, mut right) = (Operand::from(left), Operand::from(right));
     let name = match symbol.as_str() {
-        "||" => return concat(left, right, rules, at).map(Operand::into_typed),
-        _ if symbol.contains('~') => return pattern::operator(&symbol, left, right, rules, at),
+        "||" => return concat(left, right, rules, at, context).map(Operand::into_typed),
+        _ if symbol.contains('~') => return pattern::operator(&symbol, left, right, rules, at, context),
         "^@" => "STARTS_WITH",
         other => other,
     };
     if matches!(name, "<<" | ">>") && left.kind < Kind::BigInt && right.kind < Kind::BigInt {
-        right =
-            Operand::new(apply(&SHIFT_COUNT, convert(right, &Kind::Integer.into(), rules, at)?.expr), Type::Integer);
+        right = Operand::new(
+            apply(&SHIFT_COUNT, convert(right, &Kind::Integer.into(), rules, at, context)?.expr),
+            Type::Integer,
+        );
     }
-    resolve(name, vec![left, right], rules, at).map(Operand::into_typed)
+    resolve(name, vec![left, right], rules, at, context).map(Operand::into_typed)
 }
 
-fn concat(left: Operand, right: Operand, rules: DialectRules, at: Location) -> Result<Operand, Error> {
+fn concat(
+    left: Operand,
+    right: Operand,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<Operand, Error> {
     let mut operands = vec![left, right];
     let is_array = |it: &Operand| matches!(it.data_type, Type::Array(_));
     let has_literal = operands.iter().any(|it| it.kind == Kind::Unknown);
@@ -75,10 +85,12 @@ fn concat(left: Operand, right: Operand, rules: DialectRules, at: Location) -> R
     };
     let has_bytes = operands.iter().any(|it| it.data_type == Type::Bytes);
     if name == "||" && (operands.iter().any(|it| it.kind.is_string()) || (has_literal && !has_bytes)) {
-        operands =
-            operands.into_iter().map(|it| convert(it, &Kind::Text.into(), rules, at)).collect::<Result<_, _>>()?;
+        operands = operands
+            .into_iter()
+            .map(|it| convert(it, &Kind::Text.into(), rules, at, context))
+            .collect::<Result<_, _>>()?;
     }
-    resolve(name, operands, rules, at)
+    resolve(name, operands, rules, at, context)
 }
 
 pub(in crate::compile) fn arithmetic(
@@ -87,8 +99,9 @@ pub(in crate::compile) fn arithmetic(
     right: TypedExpr,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
-    let mut operands = unify_operands(vec![left.into(), right.into()], rules, at)?;
+    let mut operands = unify_operands(vec![left.into(), right.into()], rules, at, context)?;
     let (left, right) = (operands.remove(0), operands.remove(0));
     let kind = left.kind;
     let name = match op {
@@ -110,7 +123,7 @@ pub(in crate::compile) fn arithmetic(
         Kind::Numeric if let Some((precision, scale)) = fixed_result(op, &left, &right) => {
             (NumericType::CheckedDecimal(precision, scale), Type::Decimal(precision, scale))
         }
-        _ => return Ok(Operand { kind, ..resolve(name, vec![left, right], rules, at)? }.into_typed()),
+        _ => return Ok(Operand { kind, ..resolve(name, vec![left, right], rules, at, context)? }.into_typed()),
     };
     let expr = Expr::Arithmetic(op, numeric_type, left.expr.into(), right.expr.into());
     Ok(Operand { kind, ..Operand::new(expr, data_type) }.into_typed())
@@ -136,6 +149,7 @@ pub(in crate::compile) fn unary(
     value: TypedExpr,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     rules.corrections.require_extended_syntax(&format!("the operator '{op}'"), at)?;
     if op == UnaryOperator::Minus
@@ -161,7 +175,7 @@ pub(in crate::compile) fn unary(
         UnaryOperator::BitwiseNot => "~",
         UnaryOperator::PGAbs => "ABS",
         UnaryOperator::PGSquareRoot | UnaryOperator::PGCubeRoot if value.kind.is_number() => {
-            value = convert(value, &Kind::Double.into(), rules, at)?;
+            value = convert(value, &Kind::Double.into(), rules, at, context)?;
             if op == UnaryOperator::PGSquareRoot { "SQRT" } else { "CBRT" }
         }
         _ => {
@@ -173,7 +187,7 @@ pub(in crate::compile) fn unary(
             .expected("a number"));
         }
     };
-    resolve(name, vec![value], rules, at).map(Operand::into_typed)
+    resolve(name, vec![value], rules, at, context).map(Operand::into_typed)
 }
 
 fn is_number_literal(expr: &ast::Expr) -> bool {
@@ -192,9 +206,10 @@ pub(in crate::compile) fn subscript(
     at: Location,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let rules = resolver.rules();
     let mut bound = |expr: Option<&ast::Expr>, default: i32| match expr {
-        Some(expr) => convert(compile_expr(expr, resolver)?.into(), &Kind::Integer.into(), rules, at),
+        Some(expr) => convert(compile_expr(expr, resolver)?.into(), &Kind::Integer.into(), rules, at, context),
         None => Ok(integer(default.into())),
     };
     let (name, mut arguments): (_, Vec<Operand>) = match subscript {
@@ -211,5 +226,5 @@ pub(in crate::compile) fn subscript(
     if let Some(array) = Marker::of(&arguments[0].expr).and_then(|it| it.pg_type.element()?.array()) {
         arguments[0].expr = Marker::new(array).apply(arguments[0].expr.clone());
     }
-    resolve(name, arguments, rules, at).map(Operand::into_typed)
+    resolve(name, arguments, rules, at, context).map(Operand::into_typed)
 }

@@ -9,6 +9,7 @@ use sqlparser::ast::{self, BinaryOperator};
 use sqlparser::tokenizer::Location;
 
 use super::operand::{Kind, Operand, WIDE_SCALE, numeric};
+use crate::compile::context::CompileContext;
 use crate::compile::parameters::{declare, infer};
 use crate::compile::scope::TypedExpr;
 use crate::sql::Error;
@@ -66,30 +67,43 @@ pub(in crate::compile) fn type_next_to(value: &TypedExpr) -> Option<PgType> {
 }
 
 /// Gives the parameters among values that are compared the type of the first that has one.
-pub(in crate::compile) fn infer_alike(values: &[TypedExpr]) {
+pub(in crate::compile) fn infer_alike(values: &[TypedExpr], context: &CompileContext) {
     let first = values.iter().find(|it| it.data_type != Type::Null);
-    values.iter().for_each(|value| infer(&value.expr, || type_next_to(first?)));
+    values.iter().for_each(|value| infer(&value.expr, || type_next_to(first?), context));
 }
 
 /// Infers the operands of the operators that do not convert a `NULL`.
-pub(in crate::compile) fn infer_operands(op: &BinaryOperator, left: &TypedExpr, right: &TypedExpr) {
+pub(in crate::compile) fn infer_operands(
+    op: &BinaryOperator,
+    left: &TypedExpr,
+    right: &TypedExpr,
+    context: &CompileContext,
+) {
     for (operand, other) in [(left, right), (right, left)] {
         let is_temporal = super::is_temporal(&other.data_type);
-        infer(&operand.expr, || match op {
-            BinaryOperator::Plus if other.data_type == Type::Date => Some(PgType::INT4),
-            BinaryOperator::Plus if is_temporal => Some(PgType::INTERVAL),
-            BinaryOperator::Multiply | BinaryOperator::Divide if is_temporal => Some(PgType::FLOAT8),
-            BinaryOperator::Minus | BinaryOperator::AtArrow | BinaryOperator::ArrowAt => type_next_to(other),
-            _ => crate::compile::quantifier::comparison(op).and_then(|_| type_next_to(other)),
-        });
+        infer(
+            &operand.expr,
+            || match op {
+                BinaryOperator::Plus if other.data_type == Type::Date => Some(PgType::INT4),
+                BinaryOperator::Plus if is_temporal => Some(PgType::INTERVAL),
+                BinaryOperator::Multiply | BinaryOperator::Divide if is_temporal => Some(PgType::FLOAT8),
+                BinaryOperator::Minus | BinaryOperator::AtArrow | BinaryOperator::ArrowAt => type_next_to(other),
+                _ => crate::compile::quantifier::comparison(op).and_then(|_| type_next_to(other)),
+            },
+            context,
+        );
     }
 }
 
 /// Infers the operand of a cast.
-pub(super) fn infer_cast(expr: &ast::Expr) {
+pub(super) fn infer_cast(expr: &ast::Expr, context: &CompileContext) {
     let ast::Expr::Cast { expr: operand, data_type, .. } = expr else { return };
-    declare(operand, || {
-        let name: String = data_type.to_string().to_lowercase().split(['(', ')']).step_by(2).collect();
-        PgType::from_name(name.trim().trim_start_matches("pg_catalog."))
-    });
+    declare(
+        operand,
+        || {
+            let name: String = data_type.to_string().to_lowercase().split(['(', ')']).step_by(2).collect();
+            PgType::from_name(name.trim().trim_start_matches("pg_catalog."))
+        },
+        context,
+    );
 }

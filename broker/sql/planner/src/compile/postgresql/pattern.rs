@@ -4,6 +4,7 @@ use super::call::resolve;
 use super::cast::convert;
 use super::operand::{Kind, Operand, constant};
 use crate::compile::call::value;
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, constant_string, location_of};
@@ -19,6 +20,7 @@ use sqlparser::tokenizer::Location;
 const DEFAULT_ESCAPE: &str = "\\";
 
 pub(super) fn compile(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Option<TypedExpr>, Error> {
+    let context = &resolver.context();
     let (ast::Expr::Like { negated, expr: text, pattern, escape_char, .. }
     | ast::Expr::ILike { negated, expr: text, pattern, escape_char, .. }
     | ast::Expr::SimilarTo { negated, expr: text, pattern, escape_char }) = expr
@@ -33,12 +35,12 @@ pub(super) fn compile(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<O
         return Err(Error::at(at, "the escape must be one character, and for ILIKE not a letter"));
     }
     let [text, pattern] =
-        strings(compile_expr(text, resolver)?.into(), compile_expr(pattern, resolver)?.into(), rules, at)?;
+        strings(compile_expr(text, resolver)?.into(), compile_expr(pattern, resolver)?.into(), rules, at, context)?;
     let matches = if matches!(expr, ast::Expr::SimilarTo { .. }) {
         let regex = Operand::new(Expr::Call(&SIMILAR, vec![pattern.expr, value(escape).expr], None), Type::String);
-        resolve("REGEXP_LIKE", vec![text, regex], rules, at)?.expr
+        resolve("REGEXP_LIKE", vec![text, regex], rules, at, context)?.expr
     } else {
-        like([text, pattern], escape, ignores_case, rules, at)?
+        like([text, pattern], escape, ignores_case, rules, at, context)?
     };
     Ok(Some(condition(matches, *negated)))
 }
@@ -50,12 +52,20 @@ pub(super) fn operator(
     pattern: Operand,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
-    let ([text, pattern], ignores_case) = (strings(text, pattern, rules, at)?, symbol.ends_with('*'));
+    let ([text, pattern], ignores_case) = (strings(text, pattern, rules, at, context)?, symbol.ends_with('*'));
     let matches = if symbol.contains("~~") {
-        like([text, pattern], DEFAULT_ESCAPE, ignores_case, rules, at)?
+        like([text, pattern], DEFAULT_ESCAPE, ignores_case, rules, at, context)?
     } else {
-        resolve("REGEXP_LIKE", vec![text, pattern, value(if ignores_case { "i" } else { "" }).into()], rules, at)?.expr
+        resolve(
+            "REGEXP_LIKE",
+            vec![text, pattern, value(if ignores_case { "i" } else { "" }).into()],
+            rules,
+            at,
+            context,
+        )?
+        .expr
     };
     Ok(condition(matches, symbol.starts_with('!')))
 }
@@ -65,12 +75,18 @@ fn condition(matches: Expr, is_negated: bool) -> TypedExpr {
 }
 
 /// A `char(n)` is matched with its padding.
-fn strings(text: Operand, pattern: Operand, rules: DialectRules, at: Location) -> Result<[Operand; 2], Error> {
+fn strings(
+    text: Operand,
+    pattern: Operand,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<[Operand; 2], Error> {
     if let Some(other) = [&text, &pattern].into_iter().find(|it| !it.kind.is_string() && it.kind != Kind::Unknown) {
         return Err(Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("this is a {}", other.type_name()))
             .expected("a STRING"));
     }
-    Ok([Operand::new(text.expr, Type::String), convert(pattern, &Kind::Text.into(), rules, at)?])
+    Ok([Operand::new(text.expr, Type::String), convert(pattern, &Kind::Text.into(), rules, at, context)?])
 }
 
 fn like(
@@ -79,8 +95,10 @@ fn like(
     ignores_case: bool,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<Expr, Error> {
-    let [text, pattern] = operands.map(|it| if ignores_case { resolve("LOWER", vec![it], rules, at) } else { Ok(it) });
+    let [text, pattern] =
+        operands.map(|it| if ignores_case { resolve("LOWER", vec![it], rules, at, context) } else { Ok(it) });
     let (text, pattern) = (text?.expr, pattern?.expr);
     Ok(match constant(&pattern).and_then(|it| Pattern::like(it.as_str()?, escape.chars().next(), false).ok()) {
         Some(compiled) => Expr::Matches(text.into(), compiled),

@@ -5,6 +5,7 @@ use leat_values::expr::function::postgresql::operator::{FIXED_SCALE, OUTPUT};
 use sqlparser::ast::{self, SelectItem};
 
 use super::operand::apply;
+use crate::compile::context::CompileContext;
 use crate::compile::session::DialectRules;
 use crate::compile::time;
 use crate::sql::{Query, to_identifier};
@@ -30,16 +31,16 @@ pub(in crate::compile) fn exact_digits(expr: &Expr, rules: DialectRules) -> Opti
 }
 
 /// Casts the selected intervals that a length would not represent to [`EXACT_INTERVAL`], unless they are compared.
-pub(in crate::compile) fn select_exact_intervals(query: &mut Query) {
+pub(in crate::compile) fn select_exact_intervals(query: &mut Query, context: &CompileContext) {
     if query.select.distinct.is_some() || crate::compile::grouped::is_grouped(query) {
         return;
     }
     for index in 0..query.select.projection.len() {
         let (expr, alias) = match &query.select.projection[index] {
-            SelectItem::UnnamedExpr(expr) if time::has_interval_parts(expr) => {
+            SelectItem::UnnamedExpr(expr) if time::has_interval_parts(expr, context) => {
                 (expr.clone(), ast::Ident::with_quote('"', super::column_name(expr, query)))
             }
-            SelectItem::ExprWithAlias { expr, alias } if time::has_interval_parts(expr) => {
+            SelectItem::ExprWithAlias { expr, alias } if time::has_interval_parts(expr, context) => {
                 (expr.clone(), alias.clone())
             }
             _ => continue,

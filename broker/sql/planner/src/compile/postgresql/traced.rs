@@ -13,11 +13,13 @@ use sqlparser::tokenizer::Location;
 use super::column::narrow_type;
 use super::json;
 use super::operand::{Kind, Operand, constant};
+use crate::compile::context::CompileContext;
 use crate::compile::logical::conform;
 use crate::compile::logical::encoded;
 use crate::compile::logical::lineage::Lineage;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
+use crate::compile::typer::ConstantResolver;
 use crate::compile::typer::Resolver;
 use crate::compile::{ResultType, parameters, time};
 use crate::sql::Error;
@@ -113,6 +115,7 @@ pub(in crate::compile) fn parsed(
     to: PgType,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     let is_literal = matches!(text, Expr::Literal(_));
     let mut expr = with_type("INPUT", text, to.exactly(None), rules);
@@ -120,7 +123,11 @@ pub(in crate::compile) fn parsed(
         let value = expr.eval(&[]).map_err(|error| Error::evaluating(at, error))?.into_owned();
         expr = Expr::Literal(value);
     }
-    Ok(ensure_type(time::narrowest(TypedExpr::new(expr, to.logical_type().data_type())), to, &rules))
+    Ok(ensure_type(
+        time::narrowest(TypedExpr::new(expr, to.logical_type().data_type())),
+        to,
+        &ConstantResolver(rules, context),
+    ))
 }
 
 /// For an array of times: its element in a lambda.
@@ -133,7 +140,7 @@ fn time_element(array: &TypedExpr, resolver: &dyn Resolver) -> Option<TypedExpr>
 /// The type that the values next to this one, or their elements, are converted to.
 pub(in crate::compile) fn dominant_type(value: &TypedExpr, resolver: &dyn Resolver) -> Option<PgType> {
     if let Some(element) = time_element(value, resolver) {
-        return dominant_type(&element, &resolver.rules());
+        return dominant_type(&element, &ConstantResolver(resolver.rules(), &resolver.context()));
     }
     let may_differ = value.data_type.is_timestamp() || value.data_type == Type::String;
     (may_differ && resolver.rules().has_postgres_types)
@@ -152,11 +159,12 @@ pub(in crate::compile) fn converted(
     resolver: &dyn Resolver,
     at: Location,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let Some(to) = to else { return Ok(value) };
-    parameters::infer(&value.expr, || Some(to));
+    parameters::infer(&value.expr, || Some(to), context);
     Ok(match to {
         PgType::TIMESTAMP | PgType::TIMESTAMPTZ if let Some(element) = time_element(&value, resolver) => {
-            let element = converted(element, Some(to), &resolver.rules(), at)?;
+            let element = converted(element, Some(to), &ConstantResolver(resolver.rules(), &resolver.context()), at)?;
             TypedExpr::new(json::transformed(value.expr, element.expr), Type::Array(element.data_type.into()))
         }
         _ if is_unknown(&value) => {
@@ -166,6 +174,7 @@ pub(in crate::compile) fn converted(
                 to.array().filter(|_| is_array && to.category() == 'D').unwrap_or(to),
                 resolver.rules(),
                 at,
+                context,
             )?
         }
         PgType::TIMESTAMPTZ => time::to_instant(value, resolver),

@@ -18,6 +18,7 @@ use crate::compile::lambda::with_values;
 use crate::compile::logical::conform;
 use crate::compile::scope::TypedExpr;
 use crate::compile::time::{self, is_temporal};
+use crate::compile::typer::ConstantResolver;
 use crate::compile::typer::{Resolver, location_of};
 use crate::sql::{Error, parse_type_name};
 
@@ -53,7 +54,8 @@ pub(in crate::compile) fn to_text(
             TypedExpr::new(with_type("TO_TEXT", value.expr, from, rules), Type::String)
         }
         _ if is_temporal(&value.data_type) => {
-            let text = time::cast(source, value, &ast::DataType::Text, &Type::String, false, rules)?;
+            let text =
+                time::cast(source, value, &ast::DataType::Text, &Type::String, false, rules, &resolver.context())?;
             cast_with(rules.casts, text, &Type::String, false, location_of(source))?
         }
         _ => value,
@@ -81,33 +83,42 @@ impl<'a> Cast<'a> {
         operand: TypedExpr,
         resolver: &dyn Resolver,
     ) -> Result<TypedExpr, Error> {
+        let context = &resolver.context();
         let (rules, at) = (resolver.rules(), location_of(self.source));
         if matches!(self.to.category(), 'N' | 'S')
             && !json::is_document(&operand, resolver)
-            && let Some(to) = parse_target(&self.name, rules, at)?
+            && let Some(to) = parse_target(&self.name, rules, at, context)?
         {
             let operand = if to.data_type == Type::String { to_text(self.source, operand, resolver)? } else { operand };
-            return cast(operand, &to, true, rules, at);
+            return cast(operand, &to, true, rules, at, context);
         }
         let copy = marked_like(TypedExpr::new(Expr::Column(0), operand.data_type), &operand.expr, resolver);
-        let TypedExpr { expr, data_type } = self.apply(copy, &rules)?;
+        let TypedExpr { expr, data_type } = self.apply(copy, &ConstantResolver(rules, context))?;
         let result = TypedExpr::new(with_values(operand.expr, Vec::new(), Expr::OrNull(expr.into())), data_type);
         Ok(ensure_type(result, self.to, resolver))
     }
 
     pub(in crate::compile) fn apply(&self, operand: TypedExpr, resolver: &dyn Resolver) -> Result<TypedExpr, Error> {
+        let context = &resolver.context();
         let (rules, at, from) = (resolver.rules(), location_of(self.source), pg_type(&operand, resolver));
         let is_document = matches!(from, PgType::JSON | PgType::JSONB);
         match self.to {
             to if to.element().is_some() && crate::compile::system::Marker::of(&operand.expr).is_some() => {
                 let to = to.logical_type().data_type();
-                crate::compile::system::cast_from(operand, &to, rules, at, &|plain| self.apply(plain, resolver))
+                crate::compile::system::cast_from(
+                    operand,
+                    &to,
+                    rules,
+                    at,
+                    &|plain| self.apply(plain, resolver),
+                    context,
+                )
             }
             to if let Some(element) = to.element() => self.to_array(operand, element, resolver),
             PgType::JSON | PgType::JSONB if is_document => Ok(json::to_document(operand, self.to, resolver)),
             PgType::UUID if from == self.to => Ok(operand),
             PgType::JSON | PgType::JSONB | PgType::UUID => match operand.data_type {
-                Type::String | Type::Null => parsed(unmarked(operand.expr), self.to, rules, at),
+                Type::String | Type::Null => parsed(unmarked(operand.expr), self.to, rules, at, context),
                 _ => Err(self.impossible(from)),
             },
             to if matches!(to.category(), 'D' | 'T') => self.to_time(operand, resolver),
@@ -115,8 +126,11 @@ impl<'a> Cast<'a> {
                 let (kind, through) = if to == PgType::BOOL { ("boolean", "boolean") } else { ("number", "numeric") };
                 let scalar =
                     internal("JSON_SCALAR", [json::to_document(operand, from, resolver).expr, value(kind).expr]);
-                let through = parse_target(through, rules, at)?.ok_or_else(|| self.impossible(from))?;
-                self.to_basic(cast(TypedExpr::new(scalar, Type::String), &through, false, rules, at)?, resolver)
+                let through = parse_target(through, rules, at, context)?.ok_or_else(|| self.impossible(from))?;
+                self.to_basic(
+                    cast(TypedExpr::new(scalar, Type::String), &through, false, rules, at, context)?,
+                    resolver,
+                )
             }
             to if to.category() == 'S' => self.to_basic(to_text(self.source, operand, resolver)?, resolver),
             _ => self.to_basic(operand, resolver),
@@ -129,11 +143,12 @@ impl<'a> Cast<'a> {
     }
 
     fn to_basic(&self, operand: TypedExpr, resolver: &dyn Resolver) -> Result<TypedExpr, Error> {
+        let context = &resolver.context();
         let (rules, at) = (resolver.rules(), location_of(self.source));
-        let target =
-            parse_target(&self.name, rules, at)?.ok_or_else(|| self.impossible(pg_type(&operand, resolver)))?;
+        let target = parse_target(&self.name, rules, at, context)?
+            .ok_or_else(|| self.impossible(pg_type(&operand, resolver)))?;
         let operand = if operand.data_type == Type::Double { super::narrowed(operand, resolver) } else { operand };
-        let result = cast(operand, &target, false, rules, at)?;
+        let result = cast(operand, &target, false, rules, at, context)?;
         Ok(match (self.to, type_of_kind(target.kind, &target.data_type)) {
             (PgType::VARCHAR, _) => TypedExpr::new(conform(result.expr, self.to.exactly(target.length)), Type::String),
             (PgType::BPCHAR, _) | (_, None) => result,
@@ -142,34 +157,43 @@ impl<'a> Cast<'a> {
     }
 
     fn to_time(&self, operand: TypedExpr, resolver: &dyn Resolver) -> Result<TypedExpr, Error> {
+        let context = &resolver.context();
         let (rules, at) = (resolver.rules(), location_of(self.source));
         let operand = match self.to {
             PgType::INTERVAL => operand,
-            to if operand.data_type == Type::String => parsed(unmarked(operand.expr), to, rules, at)?,
+            to if operand.data_type == Type::String => parsed(unmarked(operand.expr), to, rules, at, context)?,
             PgType::TIMESTAMPTZ => time::to_instant(operand, resolver),
             _ => time::wall_clock(operand, resolver),
         };
         let operand = TypedExpr::new(unmarked(operand.expr), operand.data_type);
         let text = self.name.replace("without time zone", "");
-        let declared = rules.resolve_type(&parse_type_name(&text, at)?);
+        let declared = rules.resolve_type(&parse_type_name(&text, at)?, context);
         let name = ast::DataType::Custom(ast::ObjectName::from(ast::Ident::new(text)), Vec::new());
-        let to = time::cast_target(&operand, &name, declared, rules);
-        let result =
-            cast_with(rules.casts, time::cast(self.source, operand, &name, &to, false, rules)?, &to, false, at)?;
+        let to = time::cast_target(&operand, &name, declared, rules, context);
+        let result = cast_with(
+            rules.casts,
+            time::cast(self.source, operand, &name, &to, false, rules, context)?,
+            &to,
+            false,
+            at,
+        )?;
         Ok(ensure_type(result, self.to, resolver))
     }
 
     fn to_array(&self, operand: TypedExpr, element: PgType, resolver: &dyn Resolver) -> Result<TypedExpr, Error> {
+        let context = &resolver.context();
         let (rules, at, from) = (resolver.rules(), location_of(self.source), pg_type(&operand, resolver));
         let needs_text = element == PgType::TEXT && from.element().is_some_and(|it| !is_basic(it));
         let (array, item) = match operand.data_type.clone() {
             _ if is_basic(element) && !needs_text => return self.to_basic(operand, resolver),
-            Type::String | Type::Null => (parsed(operand.expr, PgType::TEXT_ARRAY, rules, at)?.expr, Type::String),
+            Type::String | Type::Null => {
+                (parsed(operand.expr, PgType::TEXT_ARRAY, rules, at, context)?.expr, Type::String)
+            }
             Type::Array(item) => (operand.expr, *item),
             _ => return Err(self.impossible(from)),
         };
         let scalar = Cast { source: self.source, name: self.name.trim_end_matches("[]").to_owned(), to: element };
-        let converted = scalar.apply(element_of(&array, item, 0, resolver), &rules)?;
+        let converted = scalar.apply(element_of(&array, item, 0, resolver), &ConstantResolver(rules, context))?;
         let op = LambdaOp::Transform(displayed(converted.expr));
         let lambda = Expr::Lambda(Box::new(Lambda { op, collection: array, captures: Vec::new() }));
         Ok(marked_as(TypedExpr::new(lambda, Type::Array(converted.data_type.into())), self.to))

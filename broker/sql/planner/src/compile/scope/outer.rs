@@ -38,8 +38,9 @@ impl Scope {
     pub(in crate::compile) fn set_grouped_rows(&mut self, mut rows: Scope, keys: &[Field]) {
         rows.for_each_value(&mut |_, value| {
             let key = keys.iter().position(|key| key.expr == value.expr);
-            value.expr =
-                key.map_or(UNGROUPED, |key| crate::compile::postgresql::retyped(&value.expr, Expr::Column(key)));
+            value.expr = key.map_or(UNGROUPED, |key| {
+                crate::compile::postgresql::retyped(&value.expr, Expr::Column(key), &self.context)
+            });
         });
         self.outer = rows.outer.take();
         self.grouped_rows = Some(Rc::new(rows));

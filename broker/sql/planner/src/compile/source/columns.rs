@@ -2,6 +2,7 @@
 
 use super::options::Options;
 use crate::compile::catalog::{Definition, DefinitionColumn, SourceKind};
+use crate::compile::context::CompileContext;
 use crate::compile::logical::{self, lineage::Lineage};
 use crate::compile::schemas::TYPE_METADATA;
 use crate::compile::scope::Scope;
@@ -19,6 +20,7 @@ pub(super) fn add_columns(
     options: &Options<'_>,
     definition: &mut Definition,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<(), Error> {
     let mut key_fields: Vec<&str> = options.get("key.fields").map_or(Vec::new(), |fields| fields.split(';').collect());
     let has_flink_layout = options.find("connector").is_some();
@@ -45,7 +47,7 @@ pub(super) fn add_columns(
                 format!("there are two columns '{name}'"),
             ));
         }
-        let data_type = rules.resolve_type(&column.data_type);
+        let data_type = rules.resolve_type(&column.data_type, context);
         let origin = match &column.origin {
             sql::ColumnOrigin::Value if key_fields.contains(&column.name.text.as_str()) => {
                 value_count += usize::from(!except_key);
@@ -115,7 +117,7 @@ pub(super) fn add_columns(
         if let sql::ColumnOrigin::Computed(expr) = &column.origin
             && !is_proctime(column)
         {
-            let typed = compile_expr(expr, &mut RowResolver(&Scope::new(definition, None, session)))?;
+            let typed = compile_expr(expr, &mut RowResolver(&Scope::new(definition, None, session, context)))?;
             definition.columns[index].logical_type =
                 logical::encoded::unmarked(&Lineage::of_definition(definition).expr(&typed.expr))
                     .refine(&typed.data_type);

@@ -3,6 +3,7 @@
 use super::columns::is_proctime;
 use super::options::Options;
 use crate::compile::catalog::{Definition, Dialect};
+use crate::compile::context::CompileContext;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::{DialectRules, Session};
 use crate::compile::time::to_millis;
@@ -20,6 +21,7 @@ pub(in crate::compile) fn result_timestamp(
     options: &Options<'_>,
     key: &[Field],
     value: &[Field],
+    context: &CompileContext,
 ) -> Result<Option<Expr>, Error> {
     let Some(setting) = options.find("timestamp") else { return Ok(None) };
     let name = sql::Identifier { text: setting.value.clone(), quoted: false, schema: None, at: setting.value_location };
@@ -33,7 +35,7 @@ pub(in crate::compile) fn result_timestamp(
     };
     let data_type = key.iter().chain(value).nth(index).map_or(Type::Null, |field| field.data_type.clone());
     let rules = DialectRules::latest(Dialect::Ksql);
-    to_timestamp_expr(options, setting, TypedExpr::new(Expr::Column(index), data_type), rules).map(Some)
+    to_timestamp_expr(options, setting, TypedExpr::new(Expr::Column(index), data_type), rules, context).map(Some)
 }
 
 /// Converts a column to a timestamp. The column holds milliseconds, or a string in the format of
@@ -43,10 +45,11 @@ fn to_timestamp_expr(
     setting: &Setting,
     time: TypedExpr,
     rules: DialectRules,
+    context: &CompileContext,
 ) -> Result<Expr, Error> {
     match (options.find("timestamp_format"), &time.data_type) {
         (Some(format), Type::String) => {
-            crate::compile::call::parse_time(time.expr, &format.value, rules, format.value_location)
+            crate::compile::call::parse_time(time.expr, &format.value, rules, format.value_location, context)
         }
         (None, Type::BigInt | Type::Timestamp | Type::TimestampMicros) => Ok(to_millis(time).expr),
         (_, data_type) => {
@@ -61,9 +64,10 @@ pub(super) fn set_event_time(
     options: &Options<'_>,
     definition: &mut Definition,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<(), Error> {
     if let Some((column, expr)) = &define.watermark {
-        let scope = Scope::new(definition, None, session);
+        let scope = Scope::new(definition, None, session, context);
         let time = scope.column(column)?;
         if !matches!(time.data_type, Type::Timestamp | Type::TimestampMicros | Type::BigInt) {
             return Err(
@@ -92,7 +96,7 @@ pub(super) fn set_event_time(
     if let Some(setting) = options.find("timestamp") {
         let name =
             sql::Identifier { text: setting.value.clone(), quoted: false, schema: None, at: setting.value_location };
-        let mut time = Scope::new(definition, None, session).column(&name)?;
+        let mut time = Scope::new(definition, None, session, context).column(&name)?;
         if definition.dialect.is_standard() && time.data_type.is_timestamp() {
             let index_of = |matches: &dyn Fn(&str) -> bool| definition.columns.iter().position(|it| matches(&it.name));
             definition.time_column = index_of(&|other| other == name.text).or(index_of(&|other| name.matches(other)));
@@ -101,7 +105,7 @@ pub(super) fn set_event_time(
             time = crate::compile::coerce::cast_to(time, &Type::Timestamp, false, setting.value_location)?;
         }
         definition.event_time =
-            Some(to_timestamp_expr(options, setting, time, session.declared_rules(definition.dialect))?);
+            Some(to_timestamp_expr(options, setting, time, session.declared_rules(definition.dialect), context)?);
     }
     Ok(())
 }

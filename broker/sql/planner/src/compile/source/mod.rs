@@ -16,6 +16,7 @@ use super::catalog::{Bound, Definition, Dialect, SourceKind};
 use super::connector::ConnectorDefinition;
 use super::schemas::{self, FormatOptions};
 use super::session::Session;
+use crate::compile::context::CompileContext;
 use crate::compile::edition::needs_newer_rules;
 use crate::notice::{Code, Notice};
 use crate::sql::{self, Define, Error, ObjectKind, Setting};
@@ -31,15 +32,20 @@ pub(super) const PROCTIME_IDLE_TIMEOUT_MS: i64 = 1_000;
 const DEFAULT_MAX_FUTURE_MS: i64 = 3_600_000;
 
 /// Compiles a statement to a definition and notices for the user.
-pub(super) fn define(define: &Define, session: &Session) -> Result<(Definition, Vec<Notice>), Error> {
+pub(super) fn define(
+    define: &Define,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<(Definition, Vec<Notice>), Error> {
     // A declaration has its own dialect, also for its computed columns.
     let session = &session.without_dialect();
     let (mut definition, settings, mut notices) = without_columns(define, session)?;
     let (options, dialect) = (Options(&settings), definition.dialect);
-    add_columns(define, &options, &mut definition, session)?;
+    add_columns(define, &options, &mut definition, session, context)?;
     // The database enforces the constraints of its own tables.
     if !definition.schemas.has_native_events {
-        definition.constraints = super::constraint::declared(define, &definition, session.declared_rules(dialect));
+        definition.constraints =
+            super::constraint::declared(define, &definition, session.declared_rules(dialect), context);
     }
     if session.declared_rules(dialect).has_ksql_records || dialect.is_standard() {
         let count = |predicate: fn(&ColumnOrigin) -> bool| {
@@ -57,7 +63,7 @@ pub(super) fn define(define: &Define, session: &Session) -> Result<(Definition, 
     }
     super::windowed_source::add_window(&options, &mut definition, session)?;
     schemas::derive_for_declaration(define, &mut definition)?;
-    set_event_time(define, &options, &mut definition, session)?;
+    set_event_time(define, &options, &mut definition, session, context)?;
     if dialect == Dialect::Flink {
         (definition.start, definition.bound) = flink_scan_range(&options)?;
         notices.extend(unused_options_notice(&options));

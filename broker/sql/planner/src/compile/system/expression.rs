@@ -3,7 +3,8 @@
 use super::functions::{self, Call};
 use super::marker::{Marker, is_object_name, unmarked};
 use super::snapshot::SystemCatalog;
-use super::{current, types};
+use super::types;
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, location_of};
@@ -30,6 +31,7 @@ pub(in crate::compile) fn is_keyword(expr: &ast::Expr) -> bool {
 
 /// Compiles an expression of the postgresql dialect, if it is such a call or cast.
 pub(in crate::compile) fn compile(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Option<TypedExpr>, Error> {
+    let context = &resolver.context();
     let (rules, at) = (resolver.rules(), location_of(expr));
     match expr {
         ast::Expr::Identifier(word) if is_keyword(expr) => match resolver.resolve_name(expr) {
@@ -41,7 +43,7 @@ pub(in crate::compile) fn compile(expr: &ast::Expr, resolver: &mut dyn Resolver)
         ast::Expr::Function(written) if written.over.is_none() && written.filter.is_none() => {
             let name = written.name.to_string().replace('"', "").to_lowercase();
             match functions::find(&name) {
-                Some(_) => function(&name, &call::arguments(written, at)?, resolver, at),
+                Some(_) => function(&name, &call::arguments(written, at, context)?, resolver, at),
                 None => Ok(None),
             }
         }
@@ -52,7 +54,7 @@ pub(in crate::compile) fn compile(expr: &ast::Expr, resolver: &mut dyn Resolver)
             if crate::sql::walk::function_name(operand).is_some_and(|name| name == "PG_TYPEOF") {
                 value = Marker::new(PgType::REGTYPE).typed(value.expr);
             }
-            cast(value, to, rules, at).map(Some)
+            cast(value, to, rules, at, context).map(Some)
         }
         _ => Ok(None),
     }
@@ -64,8 +66,9 @@ pub(super) fn closure(
     arguments: Vec<Expr>,
     at: Location,
     eval: impl Fn(&SystemCatalog, Arguments<'_, '_>) -> Result<Value, EvalError> + Send + Sync + 'static,
+    context: &CompileContext,
 ) -> Result<Expr, Error> {
-    let catalog = current(&name, at)?;
+    let catalog = context.system(&name, at)?;
     let closure = Closure { name, eval: Arc::new(move |values: Arguments<'_, '_>| eval(&catalog, values)) };
     let call = Expr::Call(&SYSTEM_CALL, arguments, Some(Box::new(CallContext::Closure(closure))));
     let constant = if call.is_constant() { call.eval(&[]).ok().map(|value| value.into_owned()) } else { None };
@@ -82,6 +85,7 @@ fn function(
     resolver: &mut dyn Resolver,
     at: Location,
 ) -> Result<Option<TypedExpr>, Error> {
+    let context = &resolver.context();
     let Some(function) = functions::find(name) else { return Ok(None) };
     let undefined =
         || Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("{name} is not defined for these arguments"));
@@ -92,7 +96,11 @@ fn function(
     let mut arguments = Vec::new();
     for (argument, parameter) in written.iter().zip(function.parameters.chars()) {
         let value = compile_expr(argument, resolver)?;
-        parameters::infer(&value.expr, || (parameter == 'o' && !function.takes_names()).then_some(PgType::OID));
+        parameters::infer(
+            &value.expr,
+            || (parameter == 'o' && !function.takes_names()).then_some(PgType::OID),
+            context,
+        );
         let target = match (parameter.to_ascii_lowercase(), &value.data_type) {
             ('a', _) | ('o', Type::Integer | Type::BigInt | Type::String | Type::Null) => None,
             ('t', Type::String | Type::Null) => None,
@@ -101,22 +109,26 @@ fn function(
             _ => return Err(undefined()),
         };
         arguments.push(match target {
-            Some(target) => postgresql::cast(value, &target.into(), false, resolver.rules(), at)?.expr,
+            Some(target) => postgresql::cast(value, &target.into(), false, resolver.rules(), at, context)?.expr,
             None => value.expr,
         });
     }
     if name == "set_config"
-        && !(current(name, at)?.changes.contains_key(&at) && arguments.iter().all(Expr::is_constant))
+        && !(context.system(name, at)?.changes.contains_key(&at) && arguments.iter().all(Expr::is_constant))
     {
         let error = Error::unsupported(at, "set_config is not supported here");
         return Err(error.expected("constant arguments, and the call as an item of the outermost select list"));
     }
-    let call = closure(name.to_owned(), arguments, at, move |catalog, values| {
-        match values.iter().take(function.strict_count()).any(|value| value.is_null()) {
+    let call = closure(
+        name.to_owned(),
+        arguments,
+        at,
+        move |catalog, values| match values.iter().take(function.strict_count()).any(|value| value.is_null()) {
             true => Ok(Value::Null),
             false => (function.eval)(&Call { catalog, values, at }),
-        }
-    })?;
+        },
+        context,
+    )?;
     Ok(Some(Marker::new(function.result).typed(call)))
 }
 
@@ -145,15 +157,21 @@ fn convert(catalog: &SystemCatalog, value: &Value, from: PgType, to: PgType) -> 
     })
 }
 
-fn cast(mut value: TypedExpr, to: PgType, rules: DialectRules, at: Location) -> Result<TypedExpr, Error> {
+fn cast(
+    mut value: TypedExpr,
+    to: PgType,
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<TypedExpr, Error> {
     let (mut marker, scalar) = (Marker::new(to), to.element().unwrap_or(to));
     let is_literal = is_literal_text(&value);
     if marker.is_zero_based && value.data_type == Type::String {
-        value = call::function("STRING_TO_ARRAY", rules, vec![value, call::value(" ")], at)?;
+        value = call::function("STRING_TO_ARRAY", rules, vec![value, call::value(" ")], at, context)?;
     }
     let is_text = matches!(scalar, PgType::NAME | PgType::ACLITEM);
     if is_text || marker.is_zero_based || (scalar != to && value.data_type == Type::String) {
-        value = postgresql::cast(value, &marker.value_type().into(), false, rules, at)?;
+        value = postgresql::cast(value, &marker.value_type().into(), false, rules, at, context)?;
     }
     let is_convertible = match scalar_type(&value.data_type) {
         Type::Integer | Type::BigInt => scalar != PgType::CHAR,
@@ -167,16 +185,22 @@ fn cast(mut value: TypedExpr, to: PgType, rules: DialectRules, at: Location) -> 
     marker.is_zero_based |= is_zero_based(&value.expr);
     let from = object_kind(&value).unwrap_or(scalar);
     let name = if from == scalar { scalar.name().to_owned() } else { format!("{} of {}", scalar.name(), from.name()) };
-    let expr = closure(name, vec![value.expr], at, move |catalog, values| convert(catalog, &values[0], from, scalar))?;
+    let expr = closure(
+        name,
+        vec![value.expr],
+        at,
+        move |catalog, values| convert(catalog, &values[0], from, scalar),
+        context,
+    )?;
     if is_literal {
         expr.eval(&[]).map_err(|error| Error::evaluating(at, error))?;
     }
     Ok(marker.typed(expr))
 }
 
-fn to_oid(value: TypedExpr, rules: DialectRules, at: Location) -> Result<TypedExpr, Error> {
+fn to_oid(value: TypedExpr, rules: DialectRules, at: Location, context: &CompileContext) -> Result<TypedExpr, Error> {
     let to = if matches!(value.data_type, Type::Array(_)) { PgType::OID_ARRAY } else { PgType::OID };
-    cast(value, to, rules, at)
+    cast(value, to, rules, at, context)
 }
 
 fn has_integers(data_type: &Type) -> bool {
@@ -184,16 +208,21 @@ fn has_integers(data_type: &Type) -> bool {
 }
 
 /// Prepares the operands of a comparison: the name of an object is compared with a number as its OID.
-pub(in crate::compile) fn align(values: &mut [TypedExpr], rules: DialectRules, at: Location) -> Result<(), Error> {
+pub(in crate::compile) fn align(
+    values: &mut [TypedExpr],
+    rules: DialectRules,
+    at: Location,
+    context: &CompileContext,
+) -> Result<(), Error> {
     let Some(kind) = values.iter().find_map(object_kind) else { return Ok(()) };
     let has_number = values.iter().any(|value| has_integers(&value.data_type));
     for value in values {
         if let Expr::Literal(Value::String(text)) = &value.expr {
             let to = kind.array().filter(|_| text.starts_with('{')).unwrap_or(kind);
-            *value = cast(value.clone(), to, rules, at)?;
+            *value = cast(value.clone(), to, rules, at, context)?;
         }
         if has_number && object_kind(value).is_some() {
-            *value = to_oid(value.clone(), rules, at)?;
+            *value = to_oid(value.clone(), rules, at, context)?;
         }
     }
     Ok(())
@@ -206,14 +235,15 @@ pub(in crate::compile) fn cast_from(
     rules: DialectRules,
     at: Location,
     cast_plain: &dyn Fn(TypedExpr) -> Result<TypedExpr, Error>,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     let is_vector = is_zero_based(&value.expr);
     if object_kind(&value).is_some() && has_integers(to) {
-        value = to_oid(value, rules, at)?;
+        value = to_oid(value, rules, at, context)?;
     }
     value.expr = unmarked(value.expr);
     if is_vector && *to == Type::String {
-        return cast_plain(call::function("ARRAY_TO_STRING", rules, vec![value, call::value(" ")], at)?);
+        return cast_plain(call::function("ARRAY_TO_STRING", rules, vec![value, call::value(" ")], at, context)?);
     }
     let TypedExpr { expr, data_type } = cast_plain(value)?;
     let marker = Marker { pg_type: PgType::of(&to.into()), is_zero_based: is_vector };

@@ -32,38 +32,7 @@ pub use relation::{Column, Relation};
 pub use snapshot::SystemCatalog;
 pub(super) use table::column_expr;
 
-use super::Catalog;
-use crate::sql::{Error, Identifier, Statement};
-use sqlparser::tokenizer::Location;
-use std::cell::RefCell;
-use std::sync::Arc;
-
-thread_local! {
-    /// The snapshot of the statement that is being compiled, for its expressions.
-    static CURRENT: RefCell<Option<Arc<SystemCatalog>>> = const { RefCell::new(None) };
-}
-
-/// Restores the previous snapshot, also after a panic.
-pub(super) struct SnapshotGuard(Option<Arc<SystemCatalog>>);
-
-impl Drop for SnapshotGuard {
-    fn drop(&mut self) {
-        CURRENT.set(self.0.take());
-    }
-}
-
-/// Lets expressions use the snapshot of a catalog, as long as the result lives.
-pub(super) fn enter(catalog: &Catalog) -> SnapshotGuard {
-    SnapshotGuard(CURRENT.replace(catalog.system().cloned()))
-}
-
-/// The snapshot, which `name` needs.
-pub(super) fn current(name: &str, at: Location) -> Result<Arc<SystemCatalog>, Error> {
-    CURRENT.with_borrow(Clone::clone).ok_or_else(|| {
-        Error::unsupported(at, format!("{name} depends on the catalog or the session, so it cannot be stored"))
-            .expected("it in SELECT or INSERT ... VALUES")
-    })
-}
+use crate::sql::{Identifier, Statement};
 
 /// Whether a name refers to the system catalog, if a statement has that.
 pub fn is_system_name(name: &Identifier) -> bool {

@@ -2,6 +2,7 @@
 
 use super::marker::{is_object_name, value_type};
 use super::relation::{Column, Relation};
+use crate::compile::context::CompileContext;
 use crate::sql::Error;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
@@ -44,8 +45,9 @@ pub(in crate::compile) fn column_expr(
     relation: &'static Relation,
     column: &Column,
     at: Location,
+    context: &CompileContext,
 ) -> Result<Expr, Error> {
-    let catalog = super::current(&relation.name, at)?;
+    let catalog = context.system(&relation.name, at)?;
     let table = catalog.table(relation);
     let Some(index) = table.names.iter().position(|name| *name == column.name) else {
         return Ok(Expr::Literal(default(column)));
@@ -54,10 +56,16 @@ pub(in crate::compile) fn column_expr(
         return Ok(Expr::Literal(only.clone()));
     }
     let name = format!("{}.{}", relation.name, column.name);
-    let value = super::expression::closure(name, vec![Expr::Column(0)], at, move |catalog, row| {
-        let values = &catalog.table(relation).columns[index];
-        Ok(row[0].as_int().and_then(|row| values.get(row as usize)).cloned().unwrap_or_default())
-    })?;
+    let value = super::expression::closure(
+        name,
+        vec![Expr::Column(0)],
+        at,
+        move |catalog, row| {
+            let values = &catalog.table(relation).columns[index];
+            Ok(row[0].as_int().and_then(|row| values.get(row as usize)).cloned().unwrap_or_default())
+        },
+        context,
+    )?;
     // This tells the optimizer that it cannot fail.
     Ok(Expr::OrNull(value.into()))
 }

@@ -5,6 +5,7 @@ use super::interval::{Parts, parts, scaled};
 use super::precision::{has_micros, narrowest, time_of_day, to_millis, with_micros_of};
 use super::{call, checked, folded, int, is_temporal};
 use crate::compile::coerce::coerce;
+use crate::compile::context::CompileContext;
 use crate::compile::number::or_null;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
@@ -23,22 +24,31 @@ pub(in crate::compile) fn add_months(
     interval: &ast::Expr,
     resolver: &mut dyn Resolver,
 ) -> Result<Option<TypedExpr>, Error> {
+    let context = &resolver.context();
     let (rules, at) = (resolver.rules(), location_of(interval));
     let is_additive = matches!(op, BinaryOperator::Plus | BinaryOperator::Minus);
     if !rules.corrections.has_time_expressions
         || !is_additive
         || !matches!(time.data_type.in_millis(), Timestamp | Date)
-        || !super::interval::has_months(interval)
+        || !super::interval::has_months(interval, context)
     {
         return Ok(None);
     }
     let op = if *op == BinaryOperator::Plus { Add } else { Subtract };
     let Parts { months, ms } = parts(interval, resolver)?;
     let is_zoned = super::is_instant(time, resolver);
-    if is_zoned && !rules.zone.is_utc() && !super::session_zone::stays_in_utc(time) {
-        return Ok(Some(super::session_zone::add_parts(op, time.clone(), interval, Parts { months, ms }, rules)));
+    if is_zoned && !rules.zone.is_utc() && !super::session_zone::stays_in_utc(time, context) {
+        return Ok(Some(super::session_zone::add_parts(
+            op,
+            time.clone(),
+            interval,
+            Parts { months, ms },
+            rules,
+            context,
+        )));
     }
-    let shifted = call("ADD_MONTHS", [coerce(to_millis(time.clone()), &Timestamp, at)?, checked(op, int(0), months)]);
+    let shifted =
+        call("ADD_MONTHS", [coerce(to_millis(time.clone()), &Timestamp, at, context)?, checked(op, int(0), months)]);
     let sum = TypedExpr::new(if ms == int(0) { shifted } else { checked(op, shifted, ms) }, Timestamp);
     let sum = super::with_zone(with_micros_of(time, sum), is_zoned, resolver);
     Ok(Some(if rules.errors_are_null { or_null(sum) } else { sum }))
@@ -51,6 +61,7 @@ pub(in crate::compile) fn operator(
     right: &TypedExpr,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<Option<TypedExpr>, Error> {
     let op = match op {
         _ if !rules.corrections.has_time_expressions
@@ -81,7 +92,7 @@ pub(in crate::compile) fn operator(
         (Add | Multiply, ..) if rank(left) < rank(right) => (right, left),
         _ => (left, right),
     };
-    let to = |operand: &TypedExpr, data_type: Type| convert(operand.clone(), &precise(data_type), rules, at);
+    let to = |operand: &TypedExpr, data_type: Type| convert(operand.clone(), &precise(data_type), rules, at, context);
     let (expr, data_type) = match (op, &left.data_type.in_millis(), &right.data_type.in_millis()) {
         (Add | Subtract, Date, Integer | BigInt | Null) => {
             (call("ADD_DAYS", [to(left, Date)?, checked(op, int(0), right.expr.clone())]), Date)
@@ -108,7 +119,7 @@ pub(in crate::compile) fn operator(
             (checked(op, to(left, left.data_type.clone())?, to(right, Interval)?), left.data_type.clone())
         }
         (Subtract, Null, Timestamp | Interval) => (left.expr.clone(), right.data_type.clone()),
-        (Multiply, Interval, _) => (scaled(to(left, Interval)?, right.clone(), at)?, Interval),
+        (Multiply, Interval, _) => (scaled(to(left, Interval)?, right.clone(), at, context)?, Interval),
         (Divide, Interval, divisor) if !is_temporal(divisor) => {
             (call("DIVIDE_INTERVAL", [to(left, Interval)?, to(right, Type::Double)?]), Interval)
         }

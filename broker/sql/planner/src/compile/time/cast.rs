@@ -8,7 +8,7 @@ use super::precision::{
 use super::zone::is_zoned_type;
 use super::{call, evaluated, folded, int, interval, is_temporal, text};
 use crate::compile::coerce::{cast_with, coerce};
-use crate::compile::notices;
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::location_of;
@@ -44,7 +44,13 @@ fn check_type_name(name: &ast::DataType, rules: DialectRules, at: Location) -> R
 }
 
 /// Parses a string as a temporal type. PostgreSQL ignores an offset unless the type has a zone.
-pub(super) fn from_text(operand: Expr, to: &Type, applies_offset: bool, rules: DialectRules) -> Expr {
+pub(super) fn from_text(
+    operand: Expr,
+    to: &Type,
+    applies_offset: bool,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Expr {
     let name = match to {
         Type::Date => "TEXT_TO_DATE",
         Type::Time | Type::TimeMicros => "TEXT_TO_TIME",
@@ -58,7 +64,7 @@ pub(super) fn from_text(operand: Expr, to: &Type, applies_offset: bool, rules: D
         return call("WITH_ROUNDED_MICROS", [call(name, [operand.clone()]), operand, int(max)]);
     }
     if let Expr::Literal(Value::String(text)) = &operand {
-        note_dropped_digits(text, to);
+        note_dropped_digits(text, to, context);
     }
     if matches!(to, Type::TimestampMicros | Type::TimeMicros) {
         return call("WITH_MICROS", [call(name, [operand.clone()]), call("MICROS_OF_TEXT", [operand])]);
@@ -73,12 +79,13 @@ pub(in crate::compile) fn round_literal(
     to: &Type,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     let is_finer = matches!(&value.expr, Expr::Literal(Value::String(text)) if fraction_digits(text.as_bytes()) > 6);
     if !(rules.has_postgres_times && to.is_micros() && is_finer) {
         return Ok(value);
     }
-    Ok(TypedExpr::new(evaluated(&from_text(value.expr, to, true, rules), at)?, to.clone()))
+    Ok(TypedExpr::new(evaluated(&from_text(value.expr, to, true, rules, context), at)?, to.clone()))
 }
 
 /// Converts an operand implicitly.
@@ -87,11 +94,12 @@ pub(in crate::compile) fn convert(
     to: &Type,
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<Expr, Error> {
     match (&operand.data_type, &operand.expr) {
         (Type::String, Expr::Literal(_)) if is_temporal(to) => {
-            let parsed = evaluated(&from_text(operand.expr.clone(), to, true, rules), at)?;
-            if rules.has_postgres_times && parsed != folded(from_text(operand.expr, to, false, rules)) {
+            let parsed = evaluated(&from_text(operand.expr.clone(), to, true, rules, context), at)?;
+            if rules.has_postgres_times && parsed != folded(from_text(operand.expr, to, false, rules, context)) {
                 return Err(Error::at(at, "the offset of this time applies only to a TIMESTAMPTZ")
                     .expected("TIMESTAMPTZ '...'"));
             }
@@ -100,7 +108,7 @@ pub(in crate::compile) fn convert(
         (Type::Integer | Type::BigInt | Type::Double, _) if to.is_timestamp() => {
             Err(Error::at(at, "this is a number, not a time").expected(NUMBER_REMEDY))
         }
-        _ => coerce(operand, to, at),
+        _ => coerce(operand, to, at, context),
     }
 }
 
@@ -109,6 +117,7 @@ pub(in crate::compile) fn typed_literal(
     literal: &ast::TypedString,
     data_type: &Type,
     rules: DialectRules,
+    context: &CompileContext,
 ) -> Result<Option<TypedExpr>, Error> {
     check_type_name(&literal.data_type, rules, literal.value.span.start)?;
     if !rules.corrections.has_time_expressions || !is_temporal(data_type) {
@@ -117,7 +126,8 @@ pub(in crate::compile) fn typed_literal(
     let value = literal.value.value.clone().into_string().unwrap_or_default();
     let is_micros = rules.corrections.has_micros && (data_type.is_micros() || is_finer_than_millis(&value));
     let to = if is_micros { data_type.in_micros() } else { data_type.in_millis() };
-    let parsed = from_text(text(&value), &to, !rules.has_postgres_times || is_zoned_type(&literal.data_type), rules);
+    let parsed =
+        from_text(text(&value), &to, !rules.has_postgres_times || is_zoned_type(&literal.data_type), rules, context);
     let parsed = evaluated(&with_precision(parsed, &to, &literal.data_type, rules), literal.value.span.start)?;
     let time = TypedExpr::new(parsed, to);
     Ok(Some(if matches!(written_precision(&literal.data_type), Some(..=3)) { to_millis(time) } else { time }))
@@ -140,6 +150,7 @@ pub(in crate::compile) fn cast(
     to: &Type,
     is_lenient: bool,
     rules: DialectRules,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     let (at, is_postgres) = (location_of(source), rules.has_postgres_times);
     check_type_name(name, rules, at)?;
@@ -147,7 +158,7 @@ pub(in crate::compile) fn cast(
     let (finer, is_rounded_text) =
         (to.in_micros(), is_postgres && operand.data_type == Type::String && written_precision(name).is_some());
     if finer != *to && (operand.data_type.is_micros() || is_rounded_text) {
-        let rounded = cast(source, operand, name, &finer, is_lenient, rules)?;
+        let rounded = cast(source, operand, name, &finer, is_lenient, rules, context)?;
         return cast_with(rules.casts, rounded, &finer, is_lenient, at).map(to_millis);
     }
     let operand = if to.is_micros() { to_micros(operand) } else { operand };
@@ -156,18 +167,25 @@ pub(in crate::compile) fn cast(
     let is_required_literal = !is_lenient && matches!(operand.expr, Expr::Literal(_));
     let expr = match (&from.in_millis(), &to.in_millis()) {
         _ if !rules.corrections.has_time_expressions => return Ok(operand),
-        (Type::String, Type::Interval) if interval::has_months(source) => return Err(interval::months_error(at)),
+        (Type::String, Type::Interval) if interval::has_months(source, context) => {
+            return Err(interval::months_error(at));
+        }
         (Type::String, Type::Date | Type::Timestamp) if rules.has_ksql_corrections() => {
             return Ok(TypedExpr::new(folded(Expr::Call(&COMPLETE_DATE, vec![operand.expr], None)), Type::String));
         }
         (Type::String, _) if to.is_interval() || (is_temporal(to) && (rules.is_strict || is_required_literal)) => {
             let parse = |text: Expr| {
-                with_precision(from_text(text, to, !is_postgres || is_zoned_type(name), rules), to, name, rules)
+                with_precision(
+                    from_text(text, to, !is_postgres || is_zoned_type(name), rules, context),
+                    to,
+                    name,
+                    rules,
+                )
             };
             if is_lenient { crate::compile::lambda::try_convert(operand.expr, parse) } else { parse(operand.expr) }
         }
         (Type::Interval, Type::String) => {
-            require_justified(source, &operand.expr, rules)?;
+            require_justified(source, &operand.expr, rules, context)?;
             call_for(from, "INTERVAL_TO_TEXT", [operand.expr])
         }
         (Type::Time, Type::Interval) => operand.expr,
@@ -178,7 +196,7 @@ pub(in crate::compile) fn cast(
         }
         (Type::Timestamp, Type::Timestamp) if rules.is_strict => with_precision(operand.expr, to, name, rules),
         (Type::BigInt, Type::Timestamp) => {
-            note_milliseconds(source, rules)?;
+            note_milliseconds(source, rules, context)?;
             return Ok(operand);
         }
         (from @ (Type::Integer | Type::BigInt | Type::Double | Type::Decimal(..)), Type::Timestamp | Type::Date) => {
@@ -227,12 +245,12 @@ fn widest<'a>(first: Type, mut all: impl Iterator<Item = &'a TypedExpr> + Clone,
 }
 
 /// Parses the string literals among the alternatives of a `CASE` or `COALESCE` that starts with a time.
-pub(in crate::compile) fn align_literals(values: &mut [TypedExpr], rules: DialectRules) {
+pub(in crate::compile) fn align_literals(values: &mut [TypedExpr], rules: DialectRules, context: &CompileContext) {
     let first = values.first().map(|it| it.data_type.clone());
     let Some(to) = first.filter(|it| rules.corrections.has_time_expressions && is_temporal(it)) else { return };
     let to = widest(to, values.iter(), rules);
     for value in values.iter_mut().filter(|it| it.data_type == Type::String) {
-        if let Ok(expr) = convert(value.clone(), &to, rules, Location::new(0, 0)) {
+        if let Ok(expr) = convert(value.clone(), &to, rules, Location::new(0, 0), context) {
             *value = TypedExpr::new(expr, to.clone());
         }
     }
@@ -263,7 +281,11 @@ pub(in crate::compile) fn displayed(expr: Expr, data_type: &Type, rules: Dialect
 }
 
 /// Released statements take a number as milliseconds, which is wrong for a column of seconds.
-pub(super) fn note_milliseconds(number: &ast::Expr, rules: DialectRules) -> Result<(), Error> {
+pub(super) fn note_milliseconds(
+    number: &ast::Expr,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Result<(), Error> {
     if !rules.is_strict || is_record_time(number) {
         return Ok(());
     }
@@ -271,7 +293,7 @@ pub(super) fn note_milliseconds(number: &ast::Expr, rules: DialectRules) -> Resu
         return Err(Error::at(location_of(number), "this is a number, not a time").expected(NUMBER_REMEDY));
     }
     let number = leat_values::expr::shorten(&number.to_string());
-    notices::add(Notice::warning(
+    context.note(Notice::warning(
         Code::Semantics,
         format!(
             "{number} is a number, and is taken as milliseconds since 1970. Write TO_TIMESTAMP({number}) if it counts seconds, or else EPOCH_MS({number})."
@@ -285,6 +307,7 @@ pub(super) fn note_milliseconds(number: &ast::Expr, rules: DialectRules) -> Resu
 pub(in crate::compile) fn align_operands<'a>(
     operands: impl IntoIterator<Item = (&'a ast::Expr, &'a mut TypedExpr)>,
     rules: DialectRules,
+    context: &CompileContext,
 ) -> Result<(), Error> {
     let operands: Vec<_> = operands.into_iter().filter(|_| rules.corrections.has_time_expressions).collect();
     let temporal = operands.iter().map(|(_, it)| &it.data_type).find(|it| is_temporal(it)).cloned();
@@ -298,9 +321,9 @@ pub(in crate::compile) fn align_operands<'a>(
                 if rules.is_strict || to.is_interval() || matches!(operand.expr, Expr::Literal(_)) =>
             {
                 let expr = match operand.expr {
-                    Expr::Literal(_) => convert(operand.clone(), to, rules, at)?,
+                    Expr::Literal(_) => convert(operand.clone(), to, rules, at, context)?,
                     _ if rules.has_postgres_times => continue,
-                    _ => from_text(operand.expr.clone(), to, true, rules),
+                    _ => from_text(operand.expr.clone(), to, true, rules, context),
                 };
                 *operand = TypedExpr::new(expr, to.clone());
             }
@@ -316,7 +339,7 @@ pub(in crate::compile) fn align_operands<'a>(
                 return Err(Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("{from} and {to} can't be compared"))
                     .expected(remedy));
             }
-            (Type::BigInt, None) if has_time_literal => note_milliseconds(source, rules)?,
+            (Type::BigInt, None) if has_time_literal => note_milliseconds(source, rules, context)?,
             _ => {}
         }
     }

@@ -2,8 +2,10 @@
 //! those that compare a value of the row with one that moves in a single direction.
 
 use super::{call, checked, constant_text, converted, folded, int};
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
+use crate::compile::typer::ConstantResolver;
 use crate::sql::walk::{function_name, operands};
 use leat_plan::graph::ClockComparison;
 use leat_values::expr::function::Semantics;
@@ -47,13 +49,18 @@ pub(in crate::compile) fn selects_clock(name: &str, arguments: &[&ast::Expr]) ->
 }
 
 /// The value of a function without arguments, if it reads the clock.
-pub(in crate::compile) fn current_time(name: &str, now: Expr, rules: DialectRules) -> Option<TypedExpr> {
-    let local = |now| super::wall_clock(TypedExpr::new(now, Type::Timestamp), &rules);
+pub(in crate::compile) fn current_time(
+    name: &str,
+    now: Expr,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Option<TypedExpr> {
+    let local = |now| super::wall_clock(TypedExpr::new(now, Type::Timestamp), &ConstantResolver(rules, context));
     Some(match name {
         "NOW" | "CURRENT_TIMESTAMP" | "STATEMENT_TIMESTAMP" | "TRANSACTION_TIMESTAMP" => {
             TypedExpr::new(now, Type::Timestamp)
         }
-        "LOCALTIMESTAMP" => super::with_zone(local(now), false, &rules),
+        "LOCALTIMESTAMP" => super::with_zone(local(now), false, &ConstantResolver(rules, context)),
         "CURRENT_DATE" | "TODAY" => converted(local(now).expr, Type::Timestamp, Type::Date),
         "LOCALTIME" => TypedExpr::new(folded(call("TIME_OF_DAY", [local(now).expr])), Type::Time),
         "UNIX_TIMESTAMP" if rules.functions == Semantics::Ksql => TypedExpr::new(now, Type::BigInt),

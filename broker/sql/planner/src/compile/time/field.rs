@@ -4,6 +4,7 @@ use super::cast::convert;
 use super::interval::{self, Parts};
 use super::precision::{time_of_day, to_millis};
 use super::{call, checked, converted, int, text};
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, location_of};
@@ -40,9 +41,15 @@ fn canonical_name(name: &str) -> String {
 
 /// PostgreSQL keeps `36 hours` apart from `1 day 12 hours`, which are one value here. Its fields and
 /// its text are therefore known only for an interval of the second kind.
-pub(super) fn require_justified(source: &ast::Expr, compiled: &Expr, rules: DialectRules) -> Result<(), Error> {
+pub(super) fn require_justified(
+    source: &ast::Expr,
+    compiled: &Expr,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Result<(), Error> {
     let is_justified = matches!(compiled, Expr::Call(function, ..) if function.name() == "JUSTIFY_HOURS")
-        || interval::literal(source).is_some_and(|it| it.ms / DAY_MS == 0 && it.days.signum() * it.ms.signum() >= 0)
+        || interval::literal(source, context)
+            .is_some_and(|it| it.ms / DAY_MS == 0 && it.days.signum() * it.ms.signum() >= 0)
         || crate::sql::walk::function_name(source).is_some_and(|name| name == "AGE");
     if is_justified || !rules.has_postgres_times {
         return Ok(());
@@ -51,14 +58,14 @@ pub(super) fn require_justified(source: &ast::Expr, compiled: &Expr, rules: Dial
     Err(error.expected("JUSTIFY_HOURS(x), which turns each 24 hours into a day, or EXTRACT(EPOCH FROM x)"))
 }
 
-fn note_convention(field: &str, operand: &TypedExpr, rules: DialectRules) {
+fn note_convention(field: &str, operand: &TypedExpr, rules: DialectRules, context: &CompileContext) {
     let omitted = match field {
         _ if !rules.notes_conventions || operand.data_type == Type::Date => return,
         "epoch" => "the fraction of a second",
         "millisecond" => "whole seconds",
         _ => return,
     };
-    crate::compile::notices::add(Notice::new(
+    context.note(Notice::new(
         Code::Semantics,
         format!(
             "Unlike in PostgreSQL and DuckDB, EXTRACT({field} FROM time) omits {omitted}: DATE_PART('{field}', time) does not."
@@ -67,7 +74,7 @@ fn note_convention(field: &str, operand: &TypedExpr, rules: DialectRules) {
 }
 
 /// The difference of two times counts days everywhere.
-fn note_justified(field: &str, source: &ast::Expr, compiled: &Expr, rules: DialectRules) {
+fn note_justified(field: &str, source: &ast::Expr, compiled: &Expr, rules: DialectRules, context: &CompileContext) {
     let is_justified = match compiled {
         Expr::Call(function, ..) => function.name() == "JUSTIFY_HOURS",
         Expr::Arithmetic(Operator::Subtract, ..) | Expr::Literal(_) => {
@@ -76,7 +83,7 @@ fn note_justified(field: &str, source: &ast::Expr, compiled: &Expr, rules: Diale
         _ => false,
     };
     if rules.notes_conventions && matches!(field, "day" | "hour") && !is_justified {
-        crate::compile::notices::add(Notice::new(
+        context.note(Notice::new(
             Code::Semantics,
             "Unlike in PostgreSQL and DuckDB, 24 hours of a computed interval count as a day: EXTRACT(EPOCH FROM x) gives its length.",
         ));
@@ -126,6 +133,7 @@ pub(super) fn extract(
     syntax: Syntax,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let (rules, at, name) = (resolver.rules(), location_of(source), canonical_name(written));
     if rules.has_postgres_times
         && let Some(unit @ ("" | "_hour" | "_minute")) = name.strip_prefix("timezone")
@@ -158,17 +166,17 @@ pub(super) fn extract(
     let has_fraction = name == "epoch" || (name == "second" && rules.has_postgres_times);
     let field = if name == "second" && has_fraction { "millisecond" } else { name.as_str() };
     let undefined = |data_type: &Type| Error::at(at, format!("this {data_type} has no field '{written}'"));
-    let literal = interval::literal_value(source, rules)
+    let literal = interval::literal_value(source, rules, context)
         .filter(|_| matches!(source, ast::Expr::Interval(_) | ast::Expr::Cast { .. }));
     let value = if let (Some(literal), "day" | "hour") = (literal, field) {
         interval::parts(source, resolver)?;
         int(if field == "day" { literal.days } else { literal.ms / 3_600_000 })
-    } else if interval::has_months(source) {
+    } else if interval::has_months(source, context) {
         let parts = match field {
             "millisecond" | "microsecond" => interval::parts(source, resolver)?,
-            _ => crate::compile::notices::without(&interval::AGE_NOTICE, || interval::parts(source, resolver))?,
+            _ => context.without(&interval::AGE_NOTICE, || interval::parts(source, resolver))?,
         };
-        require_justified(source, &parts.ms, rules)?;
+        require_justified(source, &parts.ms, rules, context)?;
         of_interval(field, parts).ok_or_else(|| interval::months_error(at))?
     } else {
         let operand = compile_expr(source, resolver)?;
@@ -187,8 +195,8 @@ pub(super) fn extract(
         match operand.data_type {
             Type::Interval if field == "epoch" => operand.expr,
             Type::Interval | Type::IntervalMicros => {
-                require_justified(source, &operand.expr, rules)?;
-                note_justified(field, source, &operand.expr, rules);
+                require_justified(source, &operand.expr, rules, context)?;
+                note_justified(field, source, &operand.expr, rules, context);
                 let months = checked(Operator::Multiply, operand.expr.clone(), int(0));
                 let ms = match operand.data_type {
                     Type::IntervalMicros => checked(Operator::Divide, operand.expr, int(MICROS_PER_MS)),
@@ -197,9 +205,9 @@ pub(super) fn extract(
                 of_interval(field, Parts { months, ms }).ok_or_else(|| undefined(&Type::Interval))?
             }
             _ if is_released => {
-                note_convention(&name, &operand, rules);
+                note_convention(&name, &operand, rules, context);
                 let written = if is_time_field(written) { written } else { &name };
-                return crate::compile::call::extract(written, operand, rules, at);
+                return crate::compile::call::extract(written, operand, rules, at, context);
             }
             Type::Date if field == "epoch" && syntax == Syntax::Extract && rules.has_postgres_times => {
                 return Ok(converted(
@@ -220,7 +228,7 @@ pub(super) fn extract(
                 let ms = if operand.data_type == Type::Time {
                     operand.expr
                 } else {
-                    convert(operand, &Type::Timestamp, rules, at)?
+                    convert(operand, &Type::Timestamp, rules, at, context)?
                 };
                 if field == "epoch" { ms } else { call("DATE_PART", [text(field), ms]) }
             }

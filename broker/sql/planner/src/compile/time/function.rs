@@ -7,6 +7,7 @@ use super::precision::{has_micros, to_micros, to_millis};
 use super::zone::at_time_zone;
 use super::{call, constant_text, converted, folded, int, micros, parse, text};
 use crate::compile::call::{arguments, function};
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, constant_string, location_of};
@@ -48,21 +49,22 @@ pub(super) struct Call<'a> {
     pub(super) arguments: Vec<TypedExpr>,
     pub(super) rules: DialectRules,
     pub(super) at: Location,
+    pub(super) context: &'a CompileContext,
 }
 
 impl Call<'_> {
     pub(super) fn argument(&self, index: usize, data_type: Type) -> Result<Expr, Error> {
-        convert(self.arguments[index].clone(), &data_type, self.rules, self.at)
+        convert(self.arguments[index].clone(), &data_type, self.rules, self.at, self.context)
     }
 
     /// The millisecond of a timestamp, for a function that rounds it down anyway.
     fn millisecond(&self, index: usize) -> Result<Expr, Error> {
-        convert(to_millis(self.arguments[index].clone()), &Timestamp, self.rules, self.at)
+        convert(to_millis(self.arguments[index].clone()), &Timestamp, self.rules, self.at, self.context)
     }
 
     /// Compiles the call with the overloads of the dialect.
     pub(super) fn resolve(&self) -> Result<TypedExpr, Error> {
-        let result = function(self.name, self.rules, self.arguments.clone(), self.at);
+        let result = function(self.name, self.rules, self.arguments.clone(), self.at, self.context);
         result.map_err(|error| match time_overload(self.name).filter(|it| it.is_listed()) {
             Some(it) => {
                 Error::of(SqlState::UNDEFINED_FUNCTION, self.at, format!("invalid arguments for {}", self.name))
@@ -101,6 +103,7 @@ pub(in crate::compile) fn compile_call(
     expr: &ast::Expr,
     resolver: &mut dyn Resolver,
 ) -> Result<Option<TypedExpr>, Error> {
+    let context = &resolver.context();
     match expr {
         _ if !resolver.rules().corrections.has_time_expressions => Ok(None),
         ast::Expr::Extract { field, expr, .. } => {
@@ -110,7 +113,7 @@ pub(in crate::compile) fn compile_call(
         ast::Expr::Function(call) if call.over.is_none() && call.filter.is_none() && !super::is_clock_call(expr) => {
             let (name, at) = (called_name(call), location_of(expr));
             if name == "MAKE_TIMESTAMPTZ" && resolver.rules().has_postgres_times {
-                let local = named("MAKE_TIMESTAMP", &arguments(call, at)?, at, resolver)?;
+                let local = named("MAKE_TIMESTAMP", &arguments(call, at, context)?, at, resolver)?;
                 return Ok(Some(super::to_instant(local, resolver)));
             }
             if name == "MAKE_INTERVAL" {
@@ -119,14 +122,15 @@ pub(in crate::compile) fn compile_call(
             if !OTHER_NAMES.contains(&name.as_str()) && !time_overload(&name).is_some_and(|it| it.is_listed()) {
                 return Ok(None);
             }
-            named(&name, &arguments(call, at)?, at, resolver).map(Some)
+            named(&name, &arguments(call, at, context)?, at, resolver).map(Some)
         }
         _ => Ok(None),
     }
 }
 
 fn named(name: &str, sources: &[&ast::Expr], at: Location, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
-    let mut call = Call { name, arguments: Vec::new(), rules: resolver.rules(), at };
+    let context = &resolver.context();
+    let mut call = Call { name, arguments: Vec::new(), rules: resolver.rules(), at, context };
     let (mut width, mut width_micros) = (None, None);
     let remaining = match (name, sources) {
         ("AGE", _) => return Err(interval::months_error(at)),
@@ -151,7 +155,7 @@ fn named(name: &str, sources: &[&ast::Expr], at: Location, resolver: &mut dyn Re
             &sources[1..]
         }
         ("TIME_BUCKET", [first, _] | [first, _, _]) | ("DATE_BIN", [first, _, _]) => {
-            width_micros = interval::literal_micros(first, resolver.rules());
+            width_micros = interval::literal_micros(first, resolver.rules(), context);
             width = width_micros.is_none().then(|| interval::parts(first, resolver)).transpose()?;
             &sources[1..]
         }
@@ -160,9 +164,11 @@ fn named(name: &str, sources: &[&ast::Expr], at: Location, resolver: &mut dyn Re
     for source in remaining {
         let mut argument = compile_expr(source, resolver)?;
         match name {
-            "DATE_TRUNC" if argument.data_type.is_interval() => require_justified(source, &argument.expr, call.rules)?,
+            "DATE_TRUNC" if argument.data_type.is_interval() => {
+                require_justified(source, &argument.expr, call.rules, context)?
+            }
             _ if argument.data_type != BigInt => {}
-            "DATE_FORMAT" | "FORMAT_DATE" | "FORMAT_TIMESTAMP" => note_milliseconds(source, call.rules)?,
+            "DATE_FORMAT" | "FORMAT_DATE" | "FORMAT_TIMESTAMP" => note_milliseconds(source, call.rules, context)?,
             "TIME_BUCKET" | "DATE_BIN" | "DATE_TRUNC" | "DATE_DIFF" | "DATEDIFF" | "DATE" | "STRFTIME" | "TO_CHAR"
                 if is_record_time(source) =>
             {
@@ -233,7 +239,7 @@ fn by_types(it: &Call<'_>) -> Result<TypedExpr, Error> {
             (call("FROM_SECONDS", [it.argument(0, Double)?]), Timestamp)
         }
         ("DATE", [Type::String]) if it.rules.has_postgres_times || it.resolve().is_err() => {
-            (from_text(raw(0), &Date, true, it.rules), Date)
+            (from_text(raw(0), &Date, true, it.rules, it.context), Date)
         }
         ("DATE", [Timestamp | Date]) if it.rules.has_postgres_times => return Ok(converted(time(0)?, Timestamp, Date)),
         ("JUSTIFY_HOURS", [_]) => return Ok(TypedExpr::new(call(name, [it.argument(0, Interval)?]), Interval)),
@@ -276,13 +282,20 @@ fn truncate(it: &Call<'_>) -> Result<TypedExpr, Error> {
                 .filter(|name| name.to_lowercase().starts_with(unit.name()))
                 .unwrap_or_else(|| unit.name().to_owned());
             let arguments = vec![TypedExpr::new(text(&unit), Type::String), TypedExpr::new(time, Timestamp)];
-            function(it.name, DialectRules { dialect: crate::compile::Dialect::Standard, ..it.rules }, arguments, it.at)
+            function(
+                it.name,
+                DialectRules { dialect: crate::compile::Dialect::Standard, ..it.rules },
+                arguments,
+                it.at,
+                it.context,
+            )
         }
     }
 }
 
 /// `TIME_BUCKET` and `DATE_BIN`. Their arguments after the width are the time, and an origin or offset.
 fn bucket(it: &Call<'_>, Parts { months, ms }: Parts) -> Result<TypedExpr, Error> {
+    let context = it.context;
     let has_months = months != int(0);
     let default_origin = int(default_origin_ms(has_months));
     let origin = match it.arguments.get(1) {
@@ -307,7 +320,7 @@ fn bucket(it: &Call<'_>, Parts { months, ms }: Parts) -> Result<TypedExpr, Error
             Expr::Literal(Value::Int(length_ms)) if !has_months => *length_ms,
             _ => DAY_MS,
         };
-        super::note_utc_periods(length_ms, it.rules);
+        super::note_utc_periods(length_ms, it.rules, context);
     }
     let start = call(name, [width, it.millisecond(0)?, origin]);
     let is_date = it.name == "TIME_BUCKET"

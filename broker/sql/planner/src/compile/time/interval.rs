@@ -6,6 +6,7 @@ use super::precision::{call_for, has_micros, narrowest, to_millis_for};
 use super::{call, checked, folded, int};
 use crate::compile::call::arguments;
 use crate::compile::coerce::coerce;
+use crate::compile::context::CompileContext;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, location_of, when};
@@ -47,12 +48,12 @@ fn unit_of(field: Option<&ast::DateTimeField>) -> Option<Unit> {
 }
 
 /// The value of `INTERVAL '1 day'`, `INTERVAL 1 DAY`, `'1 day'::INTERVAL` or a bare `'1 day'`.
-pub(super) fn literal(expr: &ast::Expr) -> Option<Interval> {
+pub(super) fn literal(expr: &ast::Expr, context: &CompileContext) -> Option<Interval> {
     let interval = match expr {
         ast::Expr::Interval(interval) => interval,
-        ast::Expr::Nested(inner) => return literal(inner),
-        ast::Expr::Cast { expr, data_type, .. } if is_interval_type(data_type) => return literal(expr),
-        _ if let Some(bound) = crate::compile::parameters::month_interval(expr) => return Some(bound),
+        ast::Expr::Nested(inner) => return literal(inner, context),
+        ast::Expr::Cast { expr, data_type, .. } if is_interval_type(data_type) => return literal(expr, context),
+        _ if let Some(bound) = crate::compile::parameters::month_interval(expr, context) => return Some(bound),
         _ => return Interval::parse(literal_text(expr)?),
     };
     let text = literal_text(&interval.value)?;
@@ -75,59 +76,75 @@ pub(super) fn literal(expr: &ast::Expr) -> Option<Interval> {
 
 /// The value of a literal that has more digits than its precision. A single number after `SECOND` is
 /// that precision in PostgreSQL, whereas in Flink it counts the digits before the point.
-pub(in crate::compile) fn rounded_literal(expr: &ast::Expr, rules: DialectRules) -> Option<Interval> {
+pub(in crate::compile) fn rounded_literal(
+    expr: &ast::Expr,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Option<Interval> {
     let interval = match expr {
         ast::Expr::Interval(interval) if rules.corrections.rounds_intervals => interval,
-        ast::Expr::Nested(inner) => return rounded_literal(inner, rules),
-        ast::Expr::Cast { expr, data_type, .. } if is_interval_type(data_type) => return rounded_literal(expr, rules),
+        ast::Expr::Nested(inner) => return rounded_literal(inner, rules, context),
+        ast::Expr::Cast { expr, data_type, .. } if is_interval_type(data_type) => {
+            return rounded_literal(expr, rules, context);
+        }
         _ => return None,
     };
     let is_fractional = rules.is_strict && interval.leading_field == Some(ast::DateTimeField::Second);
     let precision = interval.fractional_seconds_precision.or(interval.leading_precision.filter(|_| is_fractional))?;
-    let (exact, unit) = (literal(expr)?, 10_i64.pow(6_u64.checked_sub(precision)? as u32));
+    let (exact, unit) = (literal(expr, context)?, 10_i64.pow(6_u64.checked_sub(precision)? as u32));
     let micros = Interval { days: 0, ..exact }.fixed_micros().filter(|micros| micros % unit != 0)?;
     let micros = micros.checked_add(micros.signum() * unit / 2)? / unit * unit;
     Some(Interval { ms: micros / MICROS_PER_MS, micros: micros % MICROS_PER_MS, ..exact })
 }
 
 /// Like [`literal`], within its precision.
-pub(super) fn literal_value(expr: &ast::Expr, rules: DialectRules) -> Option<Interval> {
-    rounded_literal(expr, rules).or_else(|| literal(expr))
+pub(super) fn literal_value(expr: &ast::Expr, rules: DialectRules, context: &CompileContext) -> Option<Interval> {
+    rounded_literal(expr, rules, context).or_else(|| literal(expr, context))
 }
 
 /// The length of a literal without months and microseconds.
-pub(in crate::compile) fn literal_ms(expr: &ast::Expr, rules: DialectRules) -> Option<i64> {
-    Some(literal_value(expr, rules).filter(|it| it.months == 0 && it.micros == 0)?.fixed_micros()? / MICROS_PER_MS)
+pub(in crate::compile) fn literal_ms(expr: &ast::Expr, rules: DialectRules, context: &CompileContext) -> Option<i64> {
+    Some(
+        literal_value(expr, rules, context).filter(|it| it.months == 0 && it.micros == 0)?.fixed_micros()?
+            / MICROS_PER_MS,
+    )
 }
 
 /// The length of a literal without months, if it needs microseconds.
-pub(super) fn literal_micros(expr: &ast::Expr, rules: DialectRules) -> Option<i64> {
-    literal_value(expr, rules).filter(|it| it.months == 0 && it.micros != 0)?.fixed_micros()
+pub(super) fn literal_micros(expr: &ast::Expr, rules: DialectRules, context: &CompileContext) -> Option<i64> {
+    literal_value(expr, rules, context).filter(|it| it.months == 0 && it.micros != 0)?.fixed_micros()
 }
 
 /// Whether an expression is an interval with months.
-pub(super) fn has_months(expr: &ast::Expr) -> bool {
-    let is_interval =
-        |expr: &ast::Expr| matches!(expr, ast::Expr::Interval(_) | ast::Expr::Cast { .. }) && literal(expr).is_some();
+pub(super) fn has_months(expr: &ast::Expr, context: &CompileContext) -> bool {
+    let is_interval = |expr: &ast::Expr| {
+        matches!(expr, ast::Expr::Interval(_) | ast::Expr::Cast { .. }) && literal(expr, context).is_some()
+    };
     match expr {
-        ast::Expr::Nested(inner) | ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr: inner } => has_months(inner),
-        ast::Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } => has_months(right) || has_months(left),
+        ast::Expr::Nested(inner) | ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr: inner } => {
+            has_months(inner, context)
+        }
+        ast::Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } => {
+            has_months(right, context) || has_months(left, context)
+        }
         ast::Expr::BinaryOp { left, op: BinaryOperator::Plus | BinaryOperator::Minus, right } => {
-            is_interval(right) && (has_months(left) || (is_interval(left) && has_months(right)))
+            is_interval(right) && (has_months(left, context) || (is_interval(left) && has_months(right, context)))
         }
         ast::Expr::Interval(it) if matches!(unit_of(it.leading_field.as_ref()), Some(Unit::Months(_))) => true,
         ast::Expr::Function(call) if super::make_interval::has_months(call) => true,
-        ast::Expr::Case { conditions, else_result, .. } => {
-            conditions.iter().map(|it| &it.result).chain(else_result.as_deref()).any(is_month_interval)
-        }
+        ast::Expr::Case { conditions, else_result, .. } => conditions
+            .iter()
+            .map(|it| &it.result)
+            .chain(else_result.as_deref())
+            .any(|it| is_month_interval(it, context)),
         ast::Expr::Function(_) => function_name(expr).is_some_and(|name| name == "AGE"),
-        _ => literal(expr).is_some_and(|interval| interval.months != 0),
+        _ => literal(expr, context).is_some_and(|interval| interval.months != 0),
     }
 }
 
 /// Like [`has_months`], where a bare `'1 month'` is only a string.
-pub(in crate::compile) fn is_month_interval(expr: &ast::Expr) -> bool {
-    has_months(expr)
+pub(in crate::compile) fn is_month_interval(expr: &ast::Expr, context: &CompileContext) -> bool {
+    has_months(expr, context)
         && contains(expr, |it| matches!(it, ast::Expr::Interval(_) | ast::Expr::Cast { .. } | ast::Expr::Function(_)))
 }
 
@@ -136,6 +153,7 @@ pub(in crate::compile) fn compare_with_months(
     expr: &ast::Expr,
     resolver: &mut dyn Resolver,
 ) -> Option<Result<TypedExpr, Error>> {
+    let context = &resolver.context();
     let ast::Expr::BinaryOp { left, op, right } = expr else { return None };
     let comparison = match op {
         BinaryOperator::Eq => Comparison::Eq,
@@ -146,7 +164,9 @@ pub(in crate::compile) fn compare_with_months(
         BinaryOperator::GtEq => Comparison::GtEq,
         _ => return None,
     };
-    if !resolver.rules().corrections.has_time_expressions || !(is_month_interval(left) || is_month_interval(right)) {
+    if !resolver.rules().corrections.has_time_expressions
+        || !(is_month_interval(left, context) || is_month_interval(right, context))
+    {
         return None;
     }
     let length =
@@ -163,16 +183,18 @@ pub(in crate::compile) fn is_unit_or_months(expr: &ast::Expr, scope: &Scope) -> 
             (Unit::parse(&word.value).is_some() || is_microsecond(&word.value))
                 && scope.find(&to_identifier(word)).is_none()
         }
-        _ => has_months(expr),
+        _ => has_months(expr, &scope.context),
     }
 }
 
 /// Compiles an interval that can have months.
 pub(super) fn parts(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Parts, Error> {
+    let context = &resolver.context();
     let (at, rules) = (location_of(expr), resolver.rules());
-    if !has_months(expr) {
-        let length = to_millis_for("a computed width, or an interval next to months,", compile_expr(expr, resolver)?);
-        return Ok(Parts { months: int(0), ms: convert(length, &Type::Interval, rules, at)? });
+    if !has_months(expr, context) {
+        let length =
+            to_millis_for("a computed width, or an interval next to months,", compile_expr(expr, resolver)?, context);
+        return Ok(Parts { months: int(0), ms: convert(length, &Type::Interval, rules, at, context)? });
     }
     check_postgres_form(expr, rules)?;
     let times = |parts: Parts, factor: Expr| {
@@ -183,7 +205,7 @@ pub(super) fn parts(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Par
         ast::Expr::Nested(inner) => parts(inner, resolver)?,
         ast::Expr::UnaryOp { expr, .. } => times(parts(expr, resolver)?, int(-1)),
         ast::Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } => {
-            let (interval, factor) = if has_months(right) { (right, left) } else { (left, right) };
+            let (interval, factor) = if has_months(right, context) { (right, left) } else { (left, right) };
             times(parts(interval, resolver)?, whole_number(factor, resolver)?)
         }
         ast::Expr::BinaryOp { left, op, right } => {
@@ -206,7 +228,7 @@ pub(super) fn parts(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Par
         }
         _ => {
             let (months, ms) =
-                literal(expr).and_then(|it| Some((it.months, it.fixed_ms()?))).ok_or_else(|| invalid(at))?;
+                literal(expr, context).and_then(|it| Some((it.months, it.fixed_ms()?))).ok_or_else(|| invalid(at))?;
             Parts { months: int(months), ms: int(ms) }
         }
     };
@@ -238,16 +260,17 @@ fn case(
 }
 
 /// Whether the months, days and hours of an interval are known apart.
-pub(in crate::compile) fn has_interval_parts(expr: &ast::Expr) -> bool {
-    is_month_interval(expr)
-        || (matches!(expr, ast::Expr::Interval(_) | ast::Expr::Cast { .. }) && literal(expr).is_some())
+pub(in crate::compile) fn has_interval_parts(expr: &ast::Expr, context: &CompileContext) -> bool {
+    is_month_interval(expr, context)
+        || (matches!(expr, ast::Expr::Interval(_) | ast::Expr::Cast { .. }) && literal(expr, context).is_some())
 }
 
 /// The text of an interval of [`has_interval_parts`].
 pub(in crate::compile) fn interval_text(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     check_postgres_form(expr, resolver.rules())?;
     let micros = |ms| checked(Operator::Multiply, ms, int(MICROS_PER_MS));
-    let arguments = if let Some(it) = literal_value(expr, resolver.rules()) {
+    let arguments = if let Some(it) = literal_value(expr, resolver.rules(), context) {
         [int(it.months), int(it.days), checked(Operator::Add, micros(int(it.ms)), int(it.micros))]
     } else {
         let Parts { months, ms } = parts(expr, resolver)?;
@@ -257,12 +280,13 @@ pub(in crate::compile) fn interval_text(expr: &ast::Expr, resolver: &mut dyn Res
 }
 
 fn whole_number(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Expr, Error> {
-    let number = coerce(compile_expr(expr, resolver)?, &Type::BigInt, location_of(expr));
+    let number = coerce(compile_expr(expr, resolver)?, &Type::BigInt, location_of(expr), &resolver.context());
     number.map_err(|error| error.expected("a whole number of months"))
 }
 
 fn age(function: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<Parts, Error> {
-    let [end, start] = arguments(function, at)?[..] else {
+    let context = &resolver.context();
+    let [end, start] = arguments(function, at, context)?[..] else {
         return Err(Error::of(SqlState::UNDEFINED_FUNCTION, at, "invalid arguments for AGE")
             .expected("AGE(end, start), such as AGE(CURRENT_DATE, born)"));
     };
@@ -272,9 +296,9 @@ fn age(function: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> R
     let times = times.map(|time| super::wall_clock(time, &*resolver));
     let to = if times.iter().any(|it| has_micros(it, rules)) { Type::TimestampMicros } else { Type::Timestamp };
     if to.is_micros() {
-        crate::compile::notices::add(AGE_NOTICE);
+        context.note(AGE_NOTICE);
     }
-    let [end, start] = times.map(|time| convert(time, &to, rules, at));
+    let [end, start] = times.map(|time| convert(time, &to, rules, at, context));
     let times = [end?, start?];
     Ok(Parts { months: call_for(&to, "AGE_MONTHS", times.clone()), ms: call_for(&to, "AGE_REMAINDER", times) })
 }
@@ -296,30 +320,31 @@ pub(in crate::compile) fn interval_value(
     interval: &ast::Interval,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let (at, rules) = (location_of(expr), resolver.rules());
     check_postgres_form(expr, rules)?;
     let ms = match (interval_ms(interval), literal_text(&interval.value), unit_of(interval.leading_field.as_ref())) {
-        (Some(ms), ..) if rounded_literal(expr, rules).is_none() => int(ms),
+        (Some(ms), ..) if rounded_literal(expr, rules, context).is_none() => int(ms),
         _ if !rules.corrections.has_time_expressions => return Err(invalid(at)),
-        _ if has_months(expr) => return Err(months_error(at)),
-        _ if let Some(micros) = literal_micros(expr, rules) => {
+        _ if has_months(expr, context) => return Err(months_error(at)),
+        _ if let Some(micros) = literal_micros(expr, rules, context) => {
             return Ok(TypedExpr::new(int(micros), Type::IntervalMicros));
         }
         (_, None, None) if interval.leading_field.as_ref().is_some_and(|unit| is_microsecond(&unit.to_string())) => {
-            let micros = scaled(int(1), compile_expr(&interval.value, resolver)?, at)?;
+            let micros = scaled(int(1), compile_expr(&interval.value, resolver)?, at, context)?;
             return Ok(TypedExpr::new(micros, Type::IntervalMicros));
         }
         (_, None, Some(Unit::Millis(unit))) if interval.last_field.is_none() => {
             let count = compile_expr(&interval.value, resolver)?;
             if matches!(count.data_type, Type::Double | Type::Decimal(_, 1..)) {
                 return Ok(narrowest(TypedExpr::new(
-                    scaled(int(unit * MICROS_PER_MS), count, at)?,
+                    scaled(int(unit * MICROS_PER_MS), count, at, context)?,
                     Type::IntervalMicros,
                 )));
             }
-            scaled(int(unit), count, at)?
+            scaled(int(unit), count, at, context)?
         }
-        _ => int(literal_value(expr, rules).and_then(Interval::fixed_ms).ok_or_else(|| invalid(at))?),
+        _ => int(literal_value(expr, rules, context).and_then(Interval::fixed_ms).ok_or_else(|| invalid(at))?),
     };
     Ok(TypedExpr::new(ms, Type::Interval))
 }
@@ -342,9 +367,9 @@ fn check_postgres_form(expr: &ast::Expr, rules: DialectRules) -> Result<(), Erro
 }
 
 /// An interval times a number.
-pub(super) fn scaled(interval: Expr, factor: TypedExpr, at: Location) -> Result<Expr, Error> {
+pub(super) fn scaled(interval: Expr, factor: TypedExpr, at: Location, context: &CompileContext) -> Result<Expr, Error> {
     Ok(match factor.data_type {
         Type::Integer | Type::BigInt => checked(Operator::Multiply, interval, factor.expr),
-        _ => folded(call("MULTIPLY_INTERVAL", [interval, coerce(factor, &Type::Double, at)?])),
+        _ => folded(call("MULTIPLY_INTERVAL", [interval, coerce(factor, &Type::Double, at, context)?])),
     })
 }

@@ -2,7 +2,7 @@
 //! case, and the notations of `strftime` and PostgreSQL.
 
 use super::constant_text;
-use crate::compile::notices;
+use crate::compile::context::CompileContext;
 use crate::compile::session::DialectRules;
 use crate::notice::{Code, Notice};
 use crate::sql::Error;
@@ -117,6 +117,7 @@ pub(in crate::compile) fn check_patterns(
     arguments: &[Expr],
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<(), Error> {
     let Eval::Time(index, _) = function.eval else { return Ok(()) };
     let pattern = arguments.get(index).and_then(constant_text);
@@ -136,15 +137,15 @@ pub(in crate::compile) fn check_patterns(
         if rules.is_strict || invalid.is_some() || (is_date_misread && !rules.errors_are_null) {
             return Err(Error::at(at, invalid.map_or(message, |error| error.0)).expected(meant));
         }
-        notices::add(Notice::warning(Code::Semantics, format!("{message}. Did you mean {meant}?")));
+        context.note(Notice::warning(Code::Semantics, format!("{message}. Did you mean {meant}?")));
     } else if rules.is_strict && function.result != Returns::Text {
-        note_gaps(&pattern, &tokens);
+        note_gaps(&pattern, &tokens, context);
     }
     Ok(())
 }
 
 /// Warns of the fields that parsing assumes, or reads twice.
-fn note_gaps(pattern: &str, tokens: &[String]) {
+fn note_gaps(pattern: &str, tokens: &[String], context: &CompileContext) {
     let has = |letters| has_field(tokens, letters);
     let is_repeated = |field: char| tokens.iter().filter(|token| letter(token) == Some(field)).count() > 1;
     let gaps = [
@@ -154,6 +155,6 @@ fn note_gaps(pattern: &str, tokens: &[String]) {
         (!pattern.contains('[') && "yMdHms".chars().any(is_repeated), "has a field twice, and the last one counts"),
     ];
     for (_, gap) in gaps.iter().filter(|(applies, _)| *applies) {
-        notices::add(Notice::warning(Code::Semantics, format!("the time pattern '{pattern}' {gap}.")));
+        context.note(Notice::warning(Code::Semantics, format!("the time pattern '{pattern}' {gap}.")));
     }
 }

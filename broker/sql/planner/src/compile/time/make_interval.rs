@@ -45,10 +45,11 @@ pub(super) fn has_months(call: &ast::Function) -> bool {
 }
 
 pub(super) fn parts(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<Parts, Error> {
+    let context = &resolver.context();
     let (mut parts, fraction) = exact_parts(call, at, resolver)?;
     if let Some(seconds) = fraction {
-        let micros = narrowest(TypedExpr::new(scaled(int(1_000_000), seconds, at)?, Type::IntervalMicros));
-        parts.ms = checked(Add, parts.ms, to_millis_for("an interval with months", micros).expr);
+        let micros = narrowest(TypedExpr::new(scaled(int(1_000_000), seconds, at, context)?, Type::IntervalMicros));
+        parts.ms = checked(Add, parts.ms, to_millis_for("an interval with months", micros, context).expr);
     }
     Ok(parts)
 }
@@ -59,6 +60,7 @@ fn exact_parts(
     at: Location,
     resolver: &mut dyn Resolver,
 ) -> Result<(Parts, Option<TypedExpr>), Error> {
+    let context = &resolver.context();
     let invalid = || {
         Error::of(SqlState::UNDEFINED_FUNCTION, at, "invalid arguments for MAKE_INTERVAL")
             .expected(PARAMETERS.join(", "))
@@ -66,13 +68,14 @@ fn exact_parts(
     let (mut months, mut ms, mut fraction) = (int(0), int(0), None);
     for (unit, source) in quantities(call).ok_or_else(invalid)? {
         let count = compile_expr(source, resolver)?;
-        let times = |length| coerce(count.clone(), &Type::BigInt, at).map(|it| checked(Multiply, it, int(length)));
+        let times =
+            |length| coerce(count.clone(), &Type::BigInt, at, context).map(|it| checked(Multiply, it, int(length)));
         match unit {
             Unit::Months(length) => months = checked(Add, months, times(length)?),
             Unit::Millis(1_000) if matches!(count.data_type, Type::Double | Type::Decimal(_, 4..)) => {
                 fraction = Some(count.clone())
             }
-            Unit::Millis(1_000) => ms = checked(Add, ms, scaled(int(1_000), count.clone(), at)?),
+            Unit::Millis(1_000) => ms = checked(Add, ms, scaled(int(1_000), count.clone(), at, context)?),
             Unit::Millis(length) => ms = checked(Add, ms, times(length)?),
         }
     }
@@ -86,6 +89,6 @@ pub(super) fn value(call: &ast::Function, at: Location, resolver: &mut dyn Resol
     let (Parts { ms, .. }, fraction) = exact_parts(call, at, resolver)?;
     let whole = TypedExpr::new(ms, Type::Interval);
     let Some(seconds) = fraction else { return Ok(whole) };
-    let micros = checked(Add, to_micros(whole).expr, scaled(int(1_000_000), seconds, at)?);
+    let micros = checked(Add, to_micros(whole).expr, scaled(int(1_000_000), seconds, at, &resolver.context())?);
     Ok(narrowest(TypedExpr::new(micros, Type::IntervalMicros)))
 }

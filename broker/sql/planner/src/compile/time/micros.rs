@@ -5,7 +5,7 @@ use super::function::{Call, is_time_pattern};
 use super::precision::{has_micros, narrowest, time_of_day, to_micros, to_millis, with_micros_of};
 use super::{call, checked, constant_text, folded, int, is_temporal};
 use crate::compile::call::function;
-use crate::compile::notices;
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::notice::{Code, Notice};
@@ -36,6 +36,7 @@ pub(in crate::compile) fn call_overload(
     arguments: &[TypedExpr],
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<Option<TypedExpr>, Error> {
     let has_micro_time = arguments.iter().any(|it| it.data_type.is_micros());
     if !(has_micro_time || (rules.corrections.has_micros && arguments.iter().any(names_microsecond))) {
@@ -47,9 +48,10 @@ pub(in crate::compile) fn call_overload(
     let Some(overload) = find(name, Semantics::All).into_iter().find(|it| it.parameters.iter().any(is_time)) else {
         return Ok(None);
     };
-    let micros = |time: &TypedExpr| convert(time.clone(), &TimestampMicros, rules, at);
-    let in_millis =
-        |arguments: &[TypedExpr]| function(name, rules, arguments.iter().cloned().map(to_millis).collect(), at);
+    let micros = |time: &TypedExpr| convert(time.clone(), &TimestampMicros, rules, at, context);
+    let in_millis = |arguments: &[TypedExpr]| {
+        function(name, rules, arguments.iter().cloned().map(to_millis).collect(), at, context)
+    };
     Ok(Some(match (overload.name(), arguments) {
         ("DATE_TRUNC", [unit, time]) | ("FLOOR" | "CEIL", [time, unit])
             if names_microsecond(unit) && is_temporal(&time.data_type) =>
@@ -62,7 +64,11 @@ pub(in crate::compile) fn call_overload(
         ("TIMESTAMPADD" | "TIMESTAMPSUB" | "TIMEADD" | "TIMESUB", [unit, count, time]) if names_microsecond(unit) => {
             let to = if name.starts_with("TIMESTAMP") { TimestampMicros } else { TimeMicros };
             let op = if name.ends_with("ADD") { Add } else { Subtract };
-            let sum = checked(op, convert(time.clone(), &to, rules, at)?, convert(count.clone(), &BigInt, rules, at)?);
+            let sum = checked(
+                op,
+                convert(time.clone(), &to, rules, at, context)?,
+                convert(count.clone(), &BigInt, rules, at, context)?,
+            );
             TypedExpr::new(if to == TimeMicros { time_of_day(sum, &to) } else { sum }, to)
         }
         _ if !has_micro_time => return Ok(None),
@@ -101,6 +107,7 @@ pub(in crate::compile) fn call_overload(
 
 /// Compiles a call of one of the functions of [`super::function`], unless milliseconds are enough.
 pub(super) fn call_by_types(it: &Call<'_>, types: &[Type]) -> Result<Option<TypedExpr>, Error> {
+    let context = it.context;
     let raw = |index: usize| it.arguments[index].expr.clone();
     let micros = |index: usize| match types[index].in_millis() {
         Type::Time | Type::Interval => Ok(to_micros(it.arguments[index].clone()).expr),
@@ -108,14 +115,14 @@ pub(super) fn call_by_types(it: &Call<'_>, types: &[Type]) -> Result<Option<Type
     };
     let seconds = |index| it.argument(index, Double).map(|it| call("MULTIPLY_INTERVAL", [int(1_000_000), it]));
     let result = match (it.name, types) {
-        ("EPOCH_US" | "MAKE_TIMESTAMP", [Integer | BigInt | Decimal(_, 0)]) => from_epoch(raw(0), 6),
-        ("EPOCH_NS", [Integer | BigInt | Decimal(_, 0)]) => from_epoch(raw(0), 9),
+        ("EPOCH_US" | "MAKE_TIMESTAMP", [Integer | BigInt | Decimal(_, 0)]) => from_epoch(raw(0), 6, context),
+        ("EPOCH_NS", [Integer | BigInt | Decimal(_, 0)]) => from_epoch(raw(0), 9, context),
         ("EPOCH_US" | "EPOCH_NS", [_]) => TypedExpr::new(call(it.name, [micros(0)?]), BigInt),
         ("EPOCH_MS", [Type::IntervalMicros]) => TypedExpr::new(checked(Divide, raw(0), int(MICROS_PER_MS)), BigInt),
         ("TO_TIMESTAMP_LTZ", [Integer | BigInt | Decimal(_, 0), Integer]) => match raw(1) {
-            Expr::Literal(Value::Int(digits @ 4..=9)) => from_epoch(raw(0), digits),
+            Expr::Literal(Value::Int(digits @ 4..=9)) => from_epoch(raw(0), digits, context),
             Expr::Literal(Value::Int(digits @ (0 | 3))) if matches!(types[0], Decimal(..)) => {
-                to_millis(from_epoch(raw(0), digits))
+                to_millis(from_epoch(raw(0), digits, context))
             }
             _ => return Ok(None),
         },
@@ -125,9 +132,9 @@ pub(super) fn call_by_types(it: &Call<'_>, types: &[Type]) -> Result<Option<Type
             let distance =
                 Expr::Arithmetic(Subtract, NumericType::CheckedDouble, it.argument(0, Double)?.into(), epoch.into());
             let rounded = call("MULTIPLY_INTERVAL", [int(1_000_000), distance]);
-            narrowest(from_epoch(checked(Add, rounded, int(POSTGRES_EPOCH_MS * MICROS_PER_MS)), 6))
+            narrowest(from_epoch(checked(Add, rounded, int(POSTGRES_EPOCH_MS * MICROS_PER_MS)), 6, context))
         }
-        ("TO_TIMESTAMP", [Double | Decimal(_, 4..)]) => narrowest(from_epoch(seconds(0)?, 6)),
+        ("TO_TIMESTAMP", [Double | Decimal(_, 4..)]) => narrowest(from_epoch(seconds(0)?, 6, context)),
         ("DATE_DIFF" | "DATEDIFF", [_, from, to]) if names_microsecond(&it.arguments[0]) => {
             let common = if from.is_time_of_day() || to.is_time_of_day() { TimeMicros } else { TimestampMicros };
             TypedExpr::new(checked(Subtract, it.argument(2, common.clone())?, it.argument(1, common)?), BigInt)
@@ -159,20 +166,24 @@ pub(super) fn with_micros_of_seconds(it: &Call<'_>, time: TypedExpr) -> Result<T
     Ok(narrowest(with_micros_of(&TypedExpr::new(seconds, Type::IntervalMicros), time)))
 }
 
-fn from_epoch(number: Expr, digits: i64) -> TypedExpr {
-    note_nanoseconds(digits > 6);
+fn from_epoch(number: Expr, digits: i64, context: &CompileContext) -> TypedExpr {
+    note_nanoseconds(digits > 6, context);
     TypedExpr::new(call("FROM_EPOCH", [number, int(digits)]), TimestampMicros)
 }
 
-pub(super) fn note_nanoseconds(has_nanoseconds: bool) {
+pub(super) fn note_nanoseconds(has_nanoseconds: bool, context: &CompileContext) {
     if has_nanoseconds {
-        notices::add(Notice::new(Code::InexactValue, "A time has at most microseconds, so nanoseconds are dropped."));
+        context.note(Notice::new(Code::InexactValue, "A time has at most microseconds, so nanoseconds are dropped."));
     }
 }
 
 /// Keeps the microseconds that a call parses with a Java pattern. In ksqlDB and Flink, its type has
 /// only milliseconds.
-pub(in crate::compile) fn keep_parsed_micros(parsed: TypedExpr, rules: DialectRules) -> TypedExpr {
+pub(in crate::compile) fn keep_parsed_micros(
+    parsed: TypedExpr,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> TypedExpr {
     let (Expr::Call(function, arguments, _), Type::Timestamp | Type::Time) = (&parsed.expr, &parsed.data_type) else {
         return parsed;
     };
@@ -186,10 +197,10 @@ pub(in crate::compile) fn keep_parsed_micros(parsed: TypedExpr, rules: DialectRu
     }
     if !rules.is_strict {
         let remedy = format!("cast ISO 8601 text to {}", parsed.data_type.in_micros());
-        crate::compile::conventions::warn(&format!("{name} keeps only milliseconds"), &remedy);
+        crate::compile::conventions::warn(&format!("{name} keeps only milliseconds"), &remedy, context);
         return parsed;
     }
-    note_nanoseconds(digits > 6);
+    note_nanoseconds(digits > 6, context);
     let name = match name {
         "PARSE_TIME" => "PARSE_TIME_MICROS",
         "PARSE_TIMESTAMP" => "PARSE_TIMESTAMP_MICROS",

@@ -11,6 +11,7 @@ use leat_values::value::Type;
 use sqlparser::ast::{self, BinaryOperator};
 
 pub(in crate::compile) fn overlaps(periods: [&ast::Expr; 2], resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let (rules, at) = (resolver.rules(), location_of(row_values(periods[0]).first().unwrap_or(periods[0])));
     let invalid = || Error::at(at, "OVERLAPS requires two periods").expected("(start, end) or (start, interval)");
     let mut bounds = Vec::new();
@@ -21,7 +22,7 @@ pub(in crate::compile) fn overlaps(periods: [&ast::Expr; 2], resolver: &mut dyn 
             return Err(Error::at(at, "OVERLAPS cannot be nested"));
         }
         let first = compile_expr(start, resolver)?;
-        let last = match (!is_month_interval(end)).then(|| compile_expr(end, resolver)).transpose()? {
+        let last = match (!is_month_interval(end, context)).then(|| compile_expr(end, resolver)).transpose()? {
             Some(time) if !time.data_type.is_interval() => time,
             _ => apply_operator(first.clone(), (start, &BinaryOperator::Plus, end), at, resolver)?,
         };
@@ -31,7 +32,8 @@ pub(in crate::compile) fn overlaps(periods: [&ast::Expr; 2], resolver: &mut dyn 
     let written = bounds.iter().find(|it| is_temporal(&it.data_type)).ok_or_else(invalid)?;
     let to = if written.data_type.is_time_of_day() { Type::Time } else { Type::Timestamp };
     let to = if bounds.iter().any(|it| super::has_micros(it, rules)) { to.in_micros() } else { to };
-    let mut bounds = bounds.into_iter().map(|it| convert(it, &to, rules, at)).collect::<Result<Vec<_>, _>>()?;
+    let mut bounds =
+        bounds.into_iter().map(|it| convert(it, &to, rules, at, context)).collect::<Result<Vec<_>, _>>()?;
     let ordered = with_values(bound(0, false), vec![bound(0, true), bound(2, false), bound(2, true)], intersect());
     Ok(TypedExpr::new(with_values(bounds.remove(0), bounds, ordered), Type::Boolean))
 }

@@ -19,8 +19,9 @@ use leat_values::value::Type;
 use sqlparser::ast;
 
 pub(super) fn parse(it: &Call<'_>) -> Result<TypedExpr, Error> {
+    let context = it.context;
     if let Some(name) = it.name.strip_prefix("TRY_") {
-        let parsed = parse(&Call { name, arguments: it.arguments.clone(), rules: it.rules, at: it.at })?;
+        let parsed = parse(&Call { name, arguments: it.arguments.clone(), ..*it })?;
         return Ok(TypedExpr::new(Expr::OrNull(parsed.expr.into()), parsed.data_type));
     }
     let (text, rules) = (|| it.argument(0, Type::String), it.rules);
@@ -34,7 +35,9 @@ pub(super) fn parse(it: &Call<'_>) -> Result<TypedExpr, Error> {
         }
         ("TO_DATE" | "TO_TIMESTAMP", _) if rules.has_postgres_times => {
             // With this type, the next attempt finds `TO_TIMESTAMP(seconds)`.
-            it.arguments.iter().for_each(|seconds| crate::compile::parameters::infer_as(&seconds.expr, &Type::Double));
+            it.arguments
+                .iter()
+                .for_each(|seconds| crate::compile::parameters::infer_as(&seconds.expr, &Type::Double, context));
             let error = Error::of(SqlState::UNDEFINED_FUNCTION, it.at, format!("invalid arguments for {}", it.name));
             Err(error.expected(format!("{}(text, 'YYYY-MM-DD')", it.name)))
         }
@@ -45,23 +48,24 @@ pub(super) fn parse(it: &Call<'_>) -> Result<TypedExpr, Error> {
                 && constant_text(&it.arguments[1].expr).is_some_and(|pattern| pattern.contains("SSSS")) =>
         {
             let time = crate::compile::coerce::cast_to(it.arguments[0].clone(), &Type::TimestampMicros, true, it.at)?;
-            Call { name: it.name, arguments: vec![time, it.arguments[1].clone()], rules, at: it.at }.resolve()
+            Call { arguments: vec![time, it.arguments[1].clone()], rules, ..*it }.resolve()
         }
-        _ if !rules.is_strict || !has_text => Ok(keep_parsed_micros(it.resolve()?, rules)),
+        _ if !rules.is_strict || !has_text => Ok(keep_parsed_micros(it.resolve()?, rules, context)),
         ("TO_DATE", 1) => Ok(TypedExpr::new(call("LEADING_DATE", [text()?]), result)),
         ("TO_TIMESTAMP", 1) => {
             let result = if has_micros(&it.arguments[0], rules) { Type::TimestampMicros } else { result };
             if !it.arguments[0].expr.is_constant() {
-                crate::compile::notices::add(Notice::new(
+                context.note(Notice::new(
                     Code::InexactValue,
                     "TO_TIMESTAMP(text) keeps only milliseconds: CAST(text AS TIMESTAMP(6)) keeps microseconds.",
                 ));
             }
-            Ok(TypedExpr::new(from_text(text()?, &result, true, rules), result))
+            Ok(TypedExpr::new(from_text(text()?, &result, true, rules, context), result))
         }
         ("DATE_FORMAT", 2) => {
-            let time = TypedExpr::new(from_text(text()?, &Type::TimestampMicros, true, rules), Type::TimestampMicros);
-            Call { name: it.name, arguments: vec![time, it.arguments[1].clone()], rules, at: it.at }.resolve()
+            let time =
+                TypedExpr::new(from_text(text()?, &Type::TimestampMicros, true, rules, context), Type::TimestampMicros);
+            Call { arguments: vec![time, it.arguments[1].clone()], rules, ..*it }.resolve()
         }
         _ => {
             let mut resolved = it.resolve()?;
@@ -71,7 +75,7 @@ pub(super) fn parse(it: &Call<'_>) -> Result<TypedExpr, Error> {
             {
                 *function = strict;
             }
-            Ok(keep_parsed_micros(resolved, rules))
+            Ok(keep_parsed_micros(resolved, rules, context))
         }
     }
 }
@@ -84,7 +88,7 @@ fn with_template(it: &Call<'_>, name: &str) -> Result<TypedExpr, Error> {
         let template = if is_strftime { Template::strftime(&pattern) } else { Template::postgres(&pattern) };
         template.map_or(0, |template| template.fraction_digits())
     });
-    note_nanoseconds(digits > 6);
+    note_nanoseconds(digits > 6, it.context);
     let to = if digits > 3 { Type::TimestampMicros } else { Type::Timestamp };
     Ok(narrowest(TypedExpr::new(call_for(&to, name, [text, pattern]), to)))
 }

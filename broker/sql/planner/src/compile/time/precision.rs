@@ -4,9 +4,10 @@
 //! gets them through [`to_millis`].
 
 use super::{call, converted, folded, is_temporal};
+use crate::compile::Dialect;
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
-use crate::compile::{Dialect, notices};
 use crate::notice::{Code, Notice};
 use leat_values::expr::Expr;
 use leat_values::expr::time::{Interval, MICROS_PER_MS, fraction_digits};
@@ -20,9 +21,9 @@ pub(in crate::compile) fn to_millis(time: TypedExpr) -> TypedExpr {
 }
 
 /// Like [`to_millis`], where the dropped digits can change the result of `operation`.
-pub(super) fn to_millis_for(operation: &str, time: TypedExpr) -> TypedExpr {
+pub(super) fn to_millis_for(operation: &str, time: TypedExpr, context: &CompileContext) -> TypedExpr {
     if time.data_type.is_micros() {
-        notices::add(Notice::warning(
+        context.note(Notice::warning(
             Code::InexactValue,
             format!("{operation} has only milliseconds, so it drops the microseconds."),
         ));
@@ -101,6 +102,7 @@ pub(in crate::compile) fn cast_target(
     name: &ast::DataType,
     to: Type,
     rules: DialectRules,
+    context: &CompileContext,
 ) -> Type {
     if !is_temporal(&to) || written_precision(name).is_some() || rules.dialect == Dialect::Ksql {
         return to;
@@ -110,7 +112,7 @@ pub(in crate::compile) fn cast_target(
         return to.in_micros();
     }
     if is_any_text && rules.notes_conventions && matches!(to, Type::Timestamp | Type::Time) {
-        notices::add(Notice::new(
+        context.note(Notice::new(
             Code::Semantics,
             format!(
                 "Unlike in PostgreSQL and DuckDB, a cast of text to {to} keeps only milliseconds: write {to}(6) or {to}(3)."
@@ -121,14 +123,14 @@ pub(in crate::compile) fn cast_target(
 }
 
 /// Warns of a literal that has more digits than its type.
-pub(in crate::compile) fn note_dropped_digits(text: &str, to: &Type) {
+pub(in crate::compile) fn note_dropped_digits(text: &str, to: &Type, context: &CompileContext) {
     let (digits, unit) = match to {
         Type::Timestamp | Type::Time => (3, "milliseconds"),
         Type::TimestampMicros | Type::TimeMicros => (6, "microseconds"),
         _ => return,
     };
     if fraction_digits(text.as_bytes()) > digits {
-        notices::add(Notice::warning(
+        context.note(Notice::warning(
             Code::InexactValue,
             format!("a {to} has {unit}, so the further digits of a literal are dropped."),
         ));
@@ -136,8 +138,8 @@ pub(in crate::compile) fn note_dropped_digits(text: &str, to: &Type) {
 }
 
 /// Warns of a window whose bounds are the times of its rows.
-pub(in crate::compile) fn note_session_precision() {
-    notices::add(Notice::warning(
+pub(in crate::compile) fn note_session_precision(context: &CompileContext) {
+    context.note(Notice::warning(
         Code::InexactValue,
         "event time has only milliseconds, so the gaps and bounds of sessions drop microseconds.",
     ));

@@ -5,6 +5,7 @@ use super::cast::convert;
 use super::interval::{self, Parts};
 use super::precision::{has_micros, to_micros};
 use super::{checked, converted, folded, int, text};
+use crate::compile::context::CompileContext;
 use crate::compile::postgresql::{self, ensure_type, internal, pg_type, unmarked};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
@@ -81,35 +82,36 @@ pub(in crate::compile) fn from_wall_clock(local: TypedExpr, resolver: &dyn Resol
 }
 
 /// Whether an interval counts days of the calendar. Only its literals tell `1 day` from `24 hours`.
-pub(in crate::compile) fn counts_days(source: &ast::Expr) -> bool {
+pub(in crate::compile) fn counts_days(source: &ast::Expr, context: &CompileContext) -> bool {
     let is_literal = |it: &ast::Expr| {
-        matches!(it, ast::Expr::Interval(_) | ast::Expr::Cast { .. }) && interval::literal(it).is_some()
+        matches!(it, ast::Expr::Interval(_) | ast::Expr::Cast { .. }) && interval::literal(it, context).is_some()
     };
-    let literals = find_all([source], is_literal).into_iter().chain([source]).filter_map(interval::literal);
+    let literals =
+        find_all([source], is_literal).into_iter().chain([source]).filter_map(|it| interval::literal(it, context));
     let parts = literals.map(|it| (it.months != 0 || it.days != 0, it.ms != 0 || it.micros != 0));
     let (has_days, has_time) = parts.fold((false, false), |a, b| (a.0 || b.0, a.1 || b.1));
-    if has_days == has_time && interval::literal(source).is_none() {
-        postgresql::note("each 24 hours of a computed interval are a day of the calendar in this time zone");
+    if has_days == has_time && interval::literal(source, context).is_none() {
+        postgresql::note("each 24 hours of a computed interval are a day of the calendar in this time zone", context);
     }
     has_days || !has_time
 }
 
 /// The bound of a continuous filter must not move back when the clocks change.
-pub(super) fn stays_in_utc(time: &TypedExpr) -> bool {
+pub(super) fn stays_in_utc(time: &TypedExpr, context: &CompileContext) -> bool {
     let is_clock = time.expr == Expr::Column(super::CLOCK);
     if is_clock {
-        postgresql::note("a continuous filter adds the days and months of UTC to now()");
+        postgresql::note("a continuous filter adds the days and months of UTC to now()", context);
     }
     is_clock
 }
 
 /// Adds a notice if periods of this length would start at other times in the zone of the session.
-pub(in crate::compile) fn note_utc_periods(length_ms: i64, rules: DialectRules) {
+pub(in crate::compile) fn note_utc_periods(length_ms: i64, rules: DialectRules, context: &CompileContext) {
     const WINTER_AND_SUMMER_SECONDS: [i64; 2] = [1_767_225_600, 1_782_864_000];
     let is_shifted =
         |seconds: i64| (rules.zone.offset_at(seconds) * 1_000).checked_rem(length_ms).is_some_and(|it| it != 0);
     if WINTER_AND_SUMMER_SECONDS.into_iter().any(is_shifted) {
-        crate::compile::notices::add(Notice::warning(
+        context.note(Notice::warning(
             Code::Semantics,
             format!(
                 "windows and TIME_BUCKET of instants are aligned in UTC, not in {}: use DATE_TRUNC, or give the window a time zone.",
@@ -126,11 +128,12 @@ pub(super) fn add_parts(
     source: &ast::Expr,
     Parts { months, ms }: Parts,
     rules: DialectRules,
+    context: &CompileContext,
 ) -> TypedExpr {
-    let days = match interval::literal(source) {
+    let days = match interval::literal(source, context) {
         Some(literal) if literal.ms == 0 => ms.clone(),
         Some(literal) => checked(Operator::Multiply, int(literal.days), int(DAY_MS)),
-        None if ms == int(0) || rules.zone.is_fixed() || counts_days(source) => ms.clone(),
+        None if ms == int(0) || rules.zone.is_fixed() || counts_days(source, context) => ms.clone(),
         None => int(0),
     };
     let is_micros = time.data_type.is_micros();
@@ -155,6 +158,7 @@ pub(in crate::compile) fn add_days(
     [left, right]: [(&ast::Expr, &TypedExpr); 2],
     resolver: &dyn Resolver,
 ) -> Result<Option<TypedExpr>, Error> {
+    let context = &resolver.context();
     let rules = resolver.rules();
     let (op, (_, time), (source, length)) = match op {
         _ if rules.zone.is_fixed() => return Ok(None),
@@ -164,15 +168,17 @@ pub(in crate::compile) fn add_days(
         _ => return Ok(None),
     };
     let is_interval = length.data_type.is_interval() || length.data_type == Type::String;
-    if !is_interval || !is_instant(time, resolver) || !counts_days(source) || stays_in_utc(time) {
+    if !is_interval || !is_instant(time, resolver) || !counts_days(source, context) || stays_in_utc(time, context) {
         return Ok(None);
     }
     let (time, to, day) = match time.data_type.is_micros() || has_micros(length, rules) {
         true => (to_micros(time.clone()), Type::IntervalMicros, DAY_MS * 1_000),
         false => (time.clone(), Type::Interval, DAY_MS),
     };
-    let length = convert(length.clone(), &to, rules, location_of(source))?;
-    let Some(literal) = interval::literal(source) else { return Ok(Some(add(op, time, int(0), length, rules))) };
+    let length = convert(length.clone(), &to, rules, location_of(source), context)?;
+    let Some(literal) = interval::literal(source, context) else {
+        return Ok(Some(add(op, time, int(0), length, rules)));
+    };
     let days = checked(Operator::Multiply, int(literal.days), int(day));
     let sum = add(op, time, int(0), days.clone(), rules);
     Ok(Some(TypedExpr::new(checked(op, sum.expr, checked(Operator::Subtract, length, days)), sum.data_type)))

@@ -4,7 +4,6 @@
 use super::cast::convert;
 use super::precision::{to_millis, with_micros_of};
 use super::{call, converted, evaluated, folded, int};
-use crate::compile::notices;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, location_of};
@@ -132,6 +131,7 @@ pub(super) fn at_time_zone(
     zone: &ast::Expr,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let (rules, at) = (resolver.rules(), location_of(source));
     let mut time = compile_expr(source, resolver)?;
     if rules.has_postgres_times && !time.data_type.is_timestamp() {
@@ -149,18 +149,18 @@ pub(super) fn at_time_zone(
         let error = Error::at(at, "AT TIME ZONE cannot tell whether this time is local or in UTC");
         return Err(error.expected("x::TIMESTAMP for a local time, or x::TIMESTAMPTZ for one in UTC"));
     }
-    let zone = convert(compile_expr(zone, resolver)?, &Type::String, rules, at)?;
+    let zone = convert(compile_expr(zone, resolver)?, &Type::String, rules, at, context)?;
     if zone.is_constant() {
         evaluated(&call("UTC_TO_LOCAL", [int(0), zone.clone()]), at)?;
     }
     let is_utc = super::constant_text(&zone).is_some_and(|name| name.eq_ignore_ascii_case("UTC"));
     if !is_utc && !is_zoned && !rules.has_postgres_times && !is_cast(source) && !time.expr.is_constant() {
-        notices::add(Notice::new(
+        context.note(Notice::new(
             Code::Semantics,
             "AT TIME ZONE takes a column as a local time in that zone, and converts it to UTC. For the other direction, write x::TIMESTAMPTZ AT TIME ZONE.",
         ));
     }
-    let ms = convert(to_millis(time.clone()), &Type::Timestamp, rules, at)?;
+    let ms = convert(to_millis(time.clone()), &Type::Timestamp, rules, at, context)?;
     let name = if is_zoned { "UTC_TO_LOCAL" } else { "LOCAL_TO_UTC" };
     let result = match is_utc {
         // The cast changes no value, but makes a local timestamp an instant.

@@ -11,7 +11,7 @@ pub(super) use self::operators::{apply_operator, compared, compared_with_type};
 use self::operators::{binary, unary};
 pub(super) use self::predicates::condition;
 use self::predicates::predicate;
-pub(super) use self::resolver::{Resolver, RowResolver};
+pub(super) use self::resolver::{ConstantResolver, Resolver, RowResolver};
 use super::coerce::{cast_with, unify};
 use super::nested::{chain, compile_arrow, resolve_root};
 use super::number::{literal, typed_string};
@@ -32,7 +32,7 @@ const SIZE_MAX: usize = 250_000;
 pub(super) fn compile_expr(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
     let typed = compile_any_size(expr, resolver)?;
     check_size(size_of(&typed.expr), expr, resolver.rules())?;
-    conventions::check_overflow(&typed.expr, resolver.rules());
+    conventions::check_overflow(&typed.expr, resolver.rules(), &resolver.context());
     Ok(typed)
 }
 
@@ -50,6 +50,7 @@ fn check_size(size: usize, expr: &ast::Expr, rules: DialectRules) -> Result<(), 
 }
 
 fn compile_any_size(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     super::call::check_edition(expr, resolver.rules().corrections)?;
     if let Some(whole) = resolver.compile_whole(expr)? {
         return Ok(whole);
@@ -67,8 +68,8 @@ fn compile_any_size(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
     match expr {
         ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) => resolver.resolve_name(expr),
         ast::Expr::Nested(operand) => compile_expr(operand, resolver),
-        ast::Expr::Value(value) => literal(value, resolver.rules()),
-        ast::Expr::TypedString(text) => typed_string(text, resolver.rules()),
+        ast::Expr::Value(value) => literal(value, resolver.rules(), context),
+        ast::Expr::TypedString(text) => typed_string(text, resolver.rules(), context),
         ast::Expr::Interval(interval) => time::interval_value(expr, interval, resolver),
         ast::Expr::UnaryOp { op, expr: operand } => unary(*op, operand, resolver),
         ast::Expr::BinaryOp { left, op: BinaryOperator::Arrow, right } => compile_arrow(left, right, resolver),
@@ -90,6 +91,7 @@ fn compile_any_size(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
 
 /// Compiles field and element accesses, `CASE`, `CAST` and array constructors.
 fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     match expr {
         ast::Expr::CompoundFieldAccess { root, access_chain } => {
             let (root, access_chain) = resolve_root(root, access_chain, resolver)?;
@@ -110,31 +112,32 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
         }
         ast::Expr::Cast { kind, expr: inner, data_type, .. }
             if let Some(to) =
-                postgresql::parse_target(&data_type.to_string(), resolver.rules(), location_of(inner))? =>
+                postgresql::parse_target(&data_type.to_string(), resolver.rules(), location_of(inner), context)? =>
         {
             let lenient = !matches!(kind, ast::CastKind::Cast | ast::CastKind::DoubleColon);
             let mut operand = time::cast_operand(inner, data_type, resolver)?;
             if to.data_type == Type::String {
                 operand = postgresql::to_text(inner, operand, resolver)?;
             }
-            postgresql::cast(operand, &to, lenient, resolver.rules(), location_of(inner))
+            postgresql::cast(operand, &to, lenient, resolver.rules(), location_of(inner), context)
         }
         ast::Expr::Cast { kind, expr: inner, data_type, .. } => {
             let rules = resolver.rules();
             let type_name = parse_type_name(&data_type.to_string(), location_of(inner))?;
             let operand = time::cast_operand(inner, data_type, resolver)?;
-            let target_type = strict::cast_target(&operand, &type_name, rules);
-            let target_type = time::cast_target(&operand, data_type, target_type, rules);
-            conventions::check_cast(&operand, &target_type, rules);
+            let target_type = strict::cast_target(&operand, &type_name, rules, context);
+            let target_type = time::cast_target(&operand, data_type, target_type, rules, context);
+            conventions::check_cast(&operand, &target_type, rules, context);
             // In ksqlDB a CAST that fails returns null.
             let lenient = rules.errors_are_null || !matches!(kind, ast::CastKind::Cast | ast::CastKind::DoubleColon);
-            let operand = time::cast(inner, operand, data_type, &target_type, lenient, rules)?;
+            let operand = time::cast(inner, operand, data_type, &target_type, lenient, rules, context)?;
             let cast = cast_with(rules.casts, operand, &target_type, lenient, location_of(inner))?;
             let with_logical_type = |cast| super::logical::cast(cast, &type_name, lenient, rules);
             if let Some(precision) =
                 type_name.precision.filter(|_| rules.casts_apply_length && rules.corrections.casts_apply_precision)
             {
-                return super::temporal::truncate(cast, precision, rules, location_of(inner)).map(with_logical_type);
+                return super::temporal::truncate(cast, precision, rules, location_of(inner), context)
+                    .map(with_logical_type);
             }
             match type_name.length.filter(|_| rules.casts_apply_length) {
                 // Flink truncates a string to the type's length, and pads a CHAR with spaces.
@@ -145,6 +148,7 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
                         rules,
                         vec![cast, length],
                         location_of(inner),
+                        context,
                     )
                 }
                 None => Ok(with_logical_type(cast)),
@@ -163,11 +167,12 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
 
 /// Compiles values and coerces them to a common type.
 pub(super) fn list(values: &[ast::Expr], resolver: &mut dyn Resolver) -> Result<(Vec<Expr>, Type), Error> {
+    let context = &resolver.context();
     let at = values.first().map_or(UNKNOWN_LOCATION, location_of);
     let mut values: Vec<TypedExpr> =
         values.iter().map(|value| compile_expr(value, resolver)).collect::<Result<_, _>>()?;
-    strict::align(&mut values, resolver.rules());
-    unify(values, at)
+    strict::align(&mut values, resolver.rules(), context);
+    unify(values, at, context)
 }
 
 /// The condition of a branch of `CASE`.
@@ -175,7 +180,7 @@ pub(super) fn when(operand: Option<&TypedExpr>, test: &ast::Expr, resolver: &mut
     let Some(operand) = operand else { return condition(test, resolver) };
     let operands =
         postgresql::align_compared([operand.clone(), compile_expr(test, resolver)?], resolver, location_of(test))?;
-    let [left, right] = compared(operands, resolver.rules(), location_of(test))?;
+    let [left, right] = compared(operands, resolver.rules(), location_of(test), &resolver.context())?;
     Ok(Expr::Compare(Comparison::Eq, left.into(), right.into()))
 }
 
@@ -185,6 +190,7 @@ fn case(
     otherwise: Option<&ast::Expr>,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let operand = operand.map(|operand| compile_expr(operand, resolver)).transpose()?;
     if let Some((operand, first)) = operand.as_ref().zip(branches.first()) {
         check_size(size_of(&operand.expr) * branches.len(), &first.condition, resolver.rules())?;
@@ -202,10 +208,10 @@ fn case(
     let at = branches.first().map_or(UNKNOWN_LOCATION, |branch| location_of(&branch.result));
     if resolver.rules().has_postgres_types {
         postgresql::align(&mut values, resolver, at)?;
-        return postgresql::case(conditions, values, resolver.rules(), at);
+        return postgresql::case(conditions, values, resolver.rules(), at, context);
     }
-    strict::align(&mut values, resolver.rules());
-    let (mut values, data_type) = unify(values, at)?;
+    strict::align(&mut values, resolver.rules(), context);
+    let (mut values, data_type) = unify(values, at, context)?;
     let otherwise = values.pop().unwrap_or(Expr::Literal(Value::Null));
     Ok(TypedExpr::new(Expr::Case(conditions.into_iter().zip(values).collect(), otherwise.into()), data_type))
 }

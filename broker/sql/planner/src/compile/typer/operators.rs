@@ -5,6 +5,7 @@ use super::location::location_of;
 use super::predicates::null_to_false;
 use super::resolver::Resolver;
 use crate::compile::coerce::{coerce, coerce_pair, common_type};
+use crate::compile::context::CompileContext;
 use crate::compile::number::{arithmetic, is_number, negate};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
@@ -18,15 +19,17 @@ use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 use sqlparser::tokenizer::Location;
 
 pub(super) fn unary(op: UnaryOperator, operand: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let value = postgresql::narrowed(compile_expr(operand, resolver)?, resolver);
     match op {
-        UnaryOperator::Not => {
-            Ok(TypedExpr::new(Expr::Not(coerce(value, &Type::Boolean, location_of(operand))?.into()), Type::Boolean))
-        }
+        UnaryOperator::Not => Ok(TypedExpr::new(
+            Expr::Not(coerce(value, &Type::Boolean, location_of(operand), context)?.into()),
+            Type::Boolean,
+        )),
         _ if postgresql::applies(resolver.rules(), [&value])
             || !matches!(op, UnaryOperator::Plus | UnaryOperator::Minus) =>
         {
-            postgresql::unary(op, operand, value, resolver.rules(), location_of(operand))
+            postgresql::unary(op, operand, value, resolver.rules(), location_of(operand), context)
         }
         UnaryOperator::Plus | UnaryOperator::Minus
             if value.data_type == Type::Null && resolver.rules().corrections.has_null_arithmetic =>
@@ -61,7 +64,7 @@ pub(super) fn binary(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Ty
                 // An interval of months is no value, so the time that it is added to comes first.
                 let is_swapped = *op == BinaryOperator::Plus
                     && resolver.rules().corrections.has_time_expressions
-                    && time::is_month_interval(left);
+                    && time::is_month_interval(left, &resolver.context());
                 let (left, right) = if is_swapped { (right, left) } else { (left, right) };
                 pending_operations.push((left.as_ref(), op, right.as_ref()));
                 inner = left;
@@ -88,9 +91,10 @@ pub(in crate::compile) fn apply_operator(
     at: Location,
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
     let rules = resolver.rules();
-    if let Some(shifted) = temporal::add_interval(op, &left, right_source, rules, at)? {
+    if let Some(shifted) = temporal::add_interval(op, &left, right_source, rules, at, context)? {
         return Ok(shifted);
     }
     if let Some(shifted) = time::add_months(op, &left, right_source, resolver)? {
@@ -117,12 +121,12 @@ pub(in crate::compile) fn apply_operator(
     {
         [left, right] = postgresql::align_compared([left, right], resolver, at)?;
     }
-    postgresql::infer_operands(op, &left, &right);
+    postgresql::infer_operands(op, &left, &right, context);
     if let Some(sum) = time::add_days(op, [(left_source, &left), (right_source, &right)], resolver)? {
         return Ok(sum);
     }
     if matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq) {
-        time::align_operands([(left_source, &mut left), (right_source, &mut right)], rules)?;
+        time::align_operands([(left_source, &mut left), (right_source, &mut right)], rules, context)?;
     } else if *op == BinaryOperator::Minus {
         time::align_difference([(left_source, &mut left), (right_source, &mut right)], rules);
     }
@@ -142,9 +146,9 @@ pub(in crate::compile) fn apply_operator(
     if postgresql::is_own_operator(op) {
         [left_source, right_source].into_iter().try_for_each(postgresql::check_collation)?;
     }
-    let result = match time::operator(op, &left, &right, rules, at)? {
+    let result = match time::operator(op, &left, &right, rules, at, context)? {
         Some(result) => result,
-        None => operator(op, left, right, rules, [at, location_of(right_source)])?,
+        None => operator(op, left, right, rules, [at, location_of(right_source)], context)?,
     };
     Ok(time::with_zone(result, is_zoned, resolver))
 }
@@ -155,29 +159,32 @@ fn operator(
     right: TypedExpr,
     rules: DialectRules,
     [at, right_location]: [Location; 2],
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
     let both_strings = left.data_type == Type::String && right.data_type == Type::String;
     let comparison = match op {
-        BinaryOperator::And | BinaryOperator::Or => return compile_and_or(op, left, right, at, right_location),
-        _ if postgresql::is_own_operator(op) || (rules.has_postgres_types && *op == BinaryOperator::StringConcat) => {
-            return postgresql::binary(op, left, right, rules, at);
+        BinaryOperator::And | BinaryOperator::Or => {
+            return compile_and_or(op, left, right, at, right_location, context);
         }
-        BinaryOperator::StringConcat => return crate::compile::call::concat(left, right, rules, at),
+        _ if postgresql::is_own_operator(op) || (rules.has_postgres_types && *op == BinaryOperator::StringConcat) => {
+            return postgresql::binary(op, left, right, rules, at, context);
+        }
+        BinaryOperator::StringConcat => return crate::compile::call::concat(left, right, rules, at, context),
         // ksqlDB concatenates strings with either `||` or `+`.
         BinaryOperator::Plus if both_strings && !rules.has_postgres_types => {
-            return crate::compile::call::concat_strict(left, right, rules, at);
+            return crate::compile::call::concat_strict(left, right, rules, at, context);
         }
-        BinaryOperator::Plus => return arithmetic(Operator::Add, left, right, rules, at),
-        BinaryOperator::Minus => return arithmetic(Operator::Subtract, left, right, rules, at),
-        BinaryOperator::Multiply => return arithmetic(Operator::Multiply, left, right, rules, at),
-        BinaryOperator::Divide => return arithmetic(Operator::Divide, left, right, rules, at),
-        BinaryOperator::Modulo => return arithmetic(Operator::Modulo, left, right, rules, at),
+        BinaryOperator::Plus => return arithmetic(Operator::Add, left, right, rules, at, context),
+        BinaryOperator::Minus => return arithmetic(Operator::Subtract, left, right, rules, at, context),
+        BinaryOperator::Multiply => return arithmetic(Operator::Multiply, left, right, rules, at, context),
+        BinaryOperator::Divide => return arithmetic(Operator::Divide, left, right, rules, at, context),
+        BinaryOperator::Modulo => return arithmetic(Operator::Modulo, left, right, rules, at, context),
         BinaryOperator::DuckIntegerDivide => {
             rules.corrections.require_extended_syntax("the operator '//'", at)?;
             if [&left, &right].iter().any(|it| !matches!(it.data_type, Type::Integer | Type::BigInt | Type::Null)) {
                 return Err(Error::at(at, "'//' is defined only for integers").expected("TRUNC(x / y)"));
             }
-            return postgresql::arithmetic(Operator::Divide, left, right, rules, at);
+            return postgresql::arithmetic(Operator::Divide, left, right, rules, at, context);
         }
         BinaryOperator::Eq => Comparison::Eq,
         BinaryOperator::NotEq => Comparison::NotEq,
@@ -187,7 +194,7 @@ fn operator(
         BinaryOperator::GtEq => Comparison::GtEq,
         _ => return Err(Error::unsupported(at, format!("the operator '{op}' is not supported"))),
     };
-    let [left, right] = compared([left, right], rules, at)?;
+    let [left, right] = compared([left, right], rules, at, context)?;
     let compared = Expr::Compare(comparison, left.into(), right.into());
     Ok(TypedExpr::new(if rules.null_comparison_is_false { null_to_false(compared) } else { compared }, Type::Boolean))
 }
@@ -197,8 +204,9 @@ pub(in crate::compile) fn compared(
     operands: [TypedExpr; 2],
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<[Expr; 2], Error> {
-    Ok(compared_with_type(operands, rules, at)?.0)
+    Ok(compared_with_type(operands, rules, at, context)?.0)
 }
 
 /// Like [`compared`], and also returns the type of the converted operands.
@@ -206,14 +214,15 @@ pub(in crate::compile) fn compared_with_type(
     mut operands: [TypedExpr; 2],
     rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<([Expr; 2], Type), Error> {
-    crate::compile::system::align(&mut operands, rules, at)?;
+    crate::compile::system::align(&mut operands, rules, at, context)?;
     if postgresql::applies(rules, &operands) {
         let [left, right] = operands.each_ref().map(|operand| &operand.data_type);
         // A literal gets the type of the other operand.
         let common =
             common_type(left, right).unwrap_or_else(|| Type::clone(if *left == Type::String { right } else { left }));
-        let keys = postgresql::compared(operands, rules, at)?;
+        let keys = postgresql::compared(operands, rules, at, context)?;
         let data_type = match &keys[0] {
             Expr::Call(function, ..) if function.result == Returns::BigInt => Type::BigInt,
             Expr::Call(function, ..) if function.name() == "SORT_KEY" && !matches!(common, Type::Array(_)) => {
@@ -223,9 +232,9 @@ pub(in crate::compile) fn compared_with_type(
         };
         return Ok((keys, data_type));
     }
-    strict::align_compared(&mut operands, rules);
+    strict::align_compared(&mut operands, rules, context);
     let [left, right] = operands;
-    let (left, right, common) = coerce_pair(left, right, at)?;
+    let (left, right, common) = coerce_pair(left, right, at, context)?;
     let operands = [left, right].map(|operand| strict::comparable(operand, &common, rules));
     Ok((operands, if common == Type::Double && rules.has_one_zero { Type::BigInt } else { common }))
 }
@@ -236,9 +245,10 @@ fn compile_and_or(
     right: TypedExpr,
     at: Location,
     right_location: Location,
+    context: &CompileContext,
 ) -> Result<TypedExpr, Error> {
-    let left = coerce(left, &Type::Boolean, at)?.into();
-    let right = coerce(right, &Type::Boolean, right_location)?.into();
+    let left = coerce(left, &Type::Boolean, at, context)?.into();
+    let right = coerce(right, &Type::Boolean, right_location, context)?.into();
     let expr = if *op == BinaryOperator::And { Expr::And(left, right) } else { Expr::Or(left, right) };
     Ok(TypedExpr::new(expr, Type::Boolean))
 }

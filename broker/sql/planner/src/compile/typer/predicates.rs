@@ -17,6 +17,7 @@ use sqlparser::ast;
 
 /// Compiles predicates and all remaining expressions.
 pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let rules = resolver.rules();
     let boolean = |expr| Ok(TypedExpr::new(expr, Type::Boolean));
     let false_if_null = |expr| if rules.null_comparison_is_false { null_to_false(expr) } else { expr };
@@ -27,7 +28,7 @@ pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result
             boolean(negate_if(Expr::IsNull(operand.expr.into()), matches!(expr, ast::Expr::IsNotNull(_))))
         }
         ast::Expr::IsUnknown(operand) | ast::Expr::IsNotUnknown(operand) => {
-            let operand = coerce(compile_expr(operand, resolver)?, &Type::Boolean, location_of(operand))?;
+            let operand = coerce(compile_expr(operand, resolver)?, &Type::Boolean, location_of(operand), context)?;
             boolean(negate_if(Expr::IsNull(operand.into()), matches!(expr, ast::Expr::IsNotUnknown(_))))
         }
         ast::Expr::IsTrue(operand)
@@ -41,8 +42,12 @@ pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result
         }
         ast::Expr::IsDistinctFrom(left, right) | ast::Expr::IsNotDistinctFrom(left, right) => {
             let operands = [compile_expr(left, resolver)?, compile_expr(right, resolver)?];
-            let [left, right] =
-                compared(postgresql::align_compared(operands, resolver, location_of(expr))?, rules, location_of(expr))?;
+            let [left, right] = compared(
+                postgresql::align_compared(operands, resolver, location_of(expr))?,
+                rules,
+                location_of(expr),
+                context,
+            )?;
             let negated = matches!(expr, ast::Expr::IsNotDistinctFrom(..));
             boolean(negate_if(Expr::Distinct(left.into(), right.into()), negated))
         }
@@ -52,20 +57,22 @@ pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result
             let sources = [&**operand, &**low, &**high];
             time::align_encoded(&ast::BinaryOperator::LtEq, sources.into_iter().zip(&mut operands), resolver);
             operands = postgresql::align_compared(operands, resolver, location_of(expr))?;
-            postgresql::infer_alike(&operands);
+            postgresql::infer_alike(&operands, context);
             if postgresql::applies(rules, &operands) {
-                let [value, low, high] = postgresql::compared(operands, rules, location_of(expr))?.map(Box::new);
+                let [value, low, high] =
+                    postgresql::compared(operands, rules, location_of(expr), context)?.map(Box::new);
                 return boolean(negate_if(Expr::Between(value, low, high), *negated));
             }
-            time::align_operands(sources.into_iter().zip(&mut operands), rules)?;
-            strict::align_compared(&mut operands, rules);
+            time::align_operands(sources.into_iter().zip(&mut operands), rules, context)?;
+            strict::align_compared(&mut operands, rules, context);
             let [value, low, high] = operands;
             let at = location_of(expr);
-            let (_, _, low_type) = coerce_pair(value.clone(), low.clone(), at)?;
-            let (_, _, high_type) = coerce_pair(value.clone(), high.clone(), at)?;
+            let (_, _, low_type) = coerce_pair(value.clone(), low.clone(), at, context)?;
+            let (_, _, high_type) = coerce_pair(value.clone(), high.clone(), at, context)?;
             let common = common_type(&low_type, &high_type).unwrap_or(low_type);
-            let [value, low, high] = [value, low, high]
-                .map(|part| coerce_lenient(part, &common, at).map(|it| strict::comparable(it, &common, rules)));
+            let [value, low, high] = [value, low, high].map(|part| {
+                coerce_lenient(part, &common, at, context).map(|it| strict::comparable(it, &common, rules))
+            });
             boolean(negate_if(false_if_null(Expr::Between(value?.into(), low?.into(), high?.into())), *negated))
         }
         ast::Expr::InList { expr: operand, list: values, negated } => {
@@ -82,15 +89,15 @@ pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result
             let sources = || std::iter::once(&**operand).chain(values);
             time::align_encoded(&ast::BinaryOperator::Eq, sources().zip(&mut operands), resolver);
             operands = postgresql::align_compared(operands, resolver, location_of(expr))?;
-            postgresql::infer_alike(&operands);
-            time::align_operands(sources().zip(&mut operands), rules)?;
+            postgresql::infer_alike(&operands, context);
+            time::align_operands(sources().zip(&mut operands), rules, context)?;
             if postgresql::applies(rules, &operands) {
-                let mut list = postgresql::listed(operands, rules, location_of(operand))?;
+                let mut list = postgresql::listed(operands, rules, location_of(operand), context)?;
                 return boolean(negate_if(Expr::In(list.remove(0).into(), list), *negated));
             }
-            conventions::check_in(&operands, rules);
-            strict::align(&mut operands, rules);
-            let (operands, common) = unify(operands, location_of(operand))?;
+            conventions::check_in(&operands, rules, context);
+            strict::align(&mut operands, rules, context);
+            let (operands, common) = unify(operands, location_of(operand), context)?;
             let mut operands: Vec<Expr> =
                 operands.into_iter().map(|it| strict::comparable(it, &common, rules)).collect();
             let first = operands.remove(0);
@@ -103,12 +110,12 @@ pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result
                 Some(escape) => constant_string(escape, resolver)?.chars().next(),
                 None => None,
             };
-            let text = coerce(compile_expr(operand, resolver)?, &Type::String, location_of(operand))?;
+            let text = coerce(compile_expr(operand, resolver)?, &Type::String, location_of(operand), context)?;
             let operand = compile_expr(pattern, resolver)?;
             if !operand.expr.is_constant() {
                 let escape = Value::string(&escape.map_or(String::new(), String::from));
                 let flags = [escape, Value::Bool(ignore_case)].map(Expr::Literal);
-                let pattern = coerce(operand, &Type::String, location_of(pattern))?;
+                let pattern = coerce(operand, &Type::String, location_of(pattern), context)?;
                 let call = Expr::Call(&LIKE, [text, pattern].into_iter().chain(flags).collect(), None);
                 return boolean(negate_if(
                     false_if_null(if rules.errors_are_null { Expr::OrNull(call.into()) } else { call }),
@@ -121,7 +128,7 @@ pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result
         }
         ast::Expr::SimilarTo { negated, expr: operand, pattern, escape_char } => {
             let escape = escape_char.as_ref().map(|escape| constant_string(escape, resolver)).transpose()?;
-            let text = coerce(compile_expr(operand, resolver)?, &Type::String, location_of(operand))?;
+            let text = coerce(compile_expr(operand, resolver)?, &Type::String, location_of(operand), context)?;
             let similar = crate::compile::similar::pattern(&constant_string(pattern, resolver)?, escape.as_deref());
             let similar = similar.map_err(|reason| Error::at(location_of(pattern), reason))?;
             boolean(negate_if(false_if_null(Expr::Matches(text.into(), similar)), *negated))
@@ -157,5 +164,5 @@ fn strip_null_to_false(expr: Expr) -> Expr {
 /// Compiles a condition.
 pub(in crate::compile) fn condition(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Expr, Error> {
     let typed = compile_expr(expr, resolver)?;
-    coerce(typed, &Type::Boolean, location_of(expr)).map(strip_null_to_false)
+    coerce(typed, &Type::Boolean, location_of(expr), &resolver.context()).map(strip_null_to_false)
 }

@@ -2,6 +2,7 @@
 
 use super::compile_expr;
 use super::location::{UNKNOWN_LOCATION, location_of};
+use crate::compile::context::CompileContext;
 use crate::compile::logical::encoded::EncodedTime;
 use crate::compile::logical::lineage::Lineage;
 use crate::compile::nested::field;
@@ -21,6 +22,8 @@ use sqlparser::tokenizer::Location;
 pub(in crate::compile) trait Resolver {
     /// The dialect and semantics version used to compile the expression.
     fn rules(&self) -> DialectRules;
+    /// The context of the statement that contains the expression.
+    fn context(&self) -> CompileContext;
     /// What is known about the logical type of a compiled expression; see [`Lineage`].
     fn hint(&self, expr: &Expr) -> LogicalType {
         Lineage::default().expr(expr)
@@ -57,13 +60,22 @@ pub(in crate::compile) trait Resolver {
 }
 
 /// For expressions that refer to no row.
-impl Resolver for DialectRules {
+pub(in crate::compile) struct ConstantResolver<'a>(
+    pub(in crate::compile) DialectRules,
+    pub(in crate::compile) &'a CompileContext,
+);
+
+impl Resolver for ConstantResolver<'_> {
     fn rules(&self) -> DialectRules {
-        *self
+        self.0
+    }
+
+    fn context(&self) -> CompileContext {
+        self.1.clone()
     }
 
     fn resolve_name(&mut self, expr: &ast::Expr) -> Result<TypedExpr, Error> {
-        RowResolver(&Scope::empty(*self)).resolve_name(expr)
+        RowResolver(&Scope::empty(self.0, self.1)).resolve_name(expr)
     }
 }
 
@@ -77,6 +89,10 @@ impl Resolver for RowResolver<'_> {
 
     fn rules(&self) -> DialectRules {
         self.0.rules
+    }
+
+    fn context(&self) -> CompileContext {
+        self.0.context.clone()
     }
 
     fn compile_whole(&mut self, expr: &ast::Expr) -> Result<Option<TypedExpr>, Error> {
@@ -102,7 +118,7 @@ impl Resolver for RowResolver<'_> {
                     }
                     None => self.0.column(&first)?,
                 };
-                path.try_fold(column, |typed, name| field(typed, &name, self.0.rules))
+                path.try_fold(column, |typed, name| field(typed, &name, self.0.rules, &self.context()))
             }
             _ => Err(Error::unsupported(location_of(expr), "this is not supported here")),
         }
@@ -110,7 +126,7 @@ impl Resolver for RowResolver<'_> {
 
     fn compile_call(&mut self, call: &ast::Function, name: &str, at: Location) -> Result<Option<TypedExpr>, Error> {
         if matches!(name, "EXPLODE" | "UNNEST" | "CUBE_EXPLODE") {
-            let [argument] = crate::compile::call::arguments(call, at)?[..] else {
+            let [argument] = crate::compile::call::arguments(call, at, &self.context())?[..] else {
                 return Err(Error::at(at, format!("{name} takes one array")));
             };
             let mut array = compile_expr(argument, self)?;

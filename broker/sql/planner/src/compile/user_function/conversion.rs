@@ -1,10 +1,12 @@
 //! Converts the arguments and the result of a function to their declared types.
 
 use crate::compile::coerce::{coerce_narrowing, precision_and_scale};
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
+use crate::compile::typer::ConstantResolver;
 use crate::compile::typer::{Resolver, compile_expr};
-use crate::compile::{notices, parameters, postgresql, time};
+use crate::compile::{parameters, postgresql, time};
 use crate::sql::Error;
 use leat_values::SqlState;
 use leat_values::expr::Expr;
@@ -30,6 +32,10 @@ impl Resolver for OperandResolver<'_> {
         self.0.rules
     }
 
+    fn context(&self) -> CompileContext {
+        self.0.origin.context()
+    }
+
     fn hint(&self, expr: &Expr) -> LogicalType {
         self.0.origin.hint(expr)
     }
@@ -51,8 +57,13 @@ impl Conversion<'_> {
 
     /// An argument must convert implicitly, so that a call with the wrong column is an error.
     pub(super) fn argument(&self, value: TypedExpr) -> Result<TypedExpr, Error> {
+        let context = &self.origin.context();
         let declared = self.null()?;
-        parameters::infer(&value.expr, || Some(postgresql::pg_type(&declared, &self.rules)));
+        parameters::infer(
+            &value.expr,
+            || Some(postgresql::pg_type(&declared, &ConstantResolver(self.rules, context))),
+            context,
+        );
         if value.data_type == Type::String && matches!(value.expr, Expr::Literal(_)) {
             let parsed = self.cast(&value)?;
             parsed.expr.eval(&[]).map_err(|error| Error::evaluating(self.at, error))?;
@@ -65,10 +76,10 @@ impl Conversion<'_> {
         }
         if self.rules.has_postgres_types {
             // Likewise a time keeps its microseconds.
-            notices::muted(|| coerce_narrowing(value.clone(), &to, self.at))?;
+            context.muted(|| coerce_narrowing(value.clone(), &to, self.at, context))?;
             return self.cast(&value);
         }
-        let coerced = coerce_narrowing(value.clone(), &to, self.at)?;
+        let coerced = coerce_narrowing(value.clone(), &to, self.at, context)?;
         // A cast can match the fields of structs by position.
         let is_nested = matches!(to, Type::Array(_) | Type::Map(..) | Type::Struct(_));
         self.cast(&if is_nested { TypedExpr::new(coerced, to) } else { value })
@@ -113,10 +124,11 @@ impl Conversion<'_> {
     }
 
     fn cast(&self, value: &TypedExpr) -> Result<TypedExpr, Error> {
+        let context = &self.origin.context();
         let operand = ast::Expr::Identifier(ast::Ident::with_span(Span::new(self.at, self.at), "value"));
         let cast =
             ast::Expr::Cast { kind: ast::CastKind::Cast, expr: operand.into(), data_type: self.target(), format: None };
-        let TypedExpr { expr, data_type } = notices::muted(|| compile_expr(&cast, &mut OperandResolver(self, value)))?;
+        let TypedExpr { expr, data_type } = context.muted(|| compile_expr(&cast, &mut OperandResolver(self, value)))?;
         // Only a cast tells `real` from `double precision`, and `timestamp` from `timestamptz`.
         let pg_type = |expr: &Expr| postgresql::pg_type(&TypedExpr::new(expr.clone(), data_type.clone()), self.origin);
         if (self.rules.has_postgres_types || self.origin.rules().has_postgres_types)

@@ -1,13 +1,12 @@
-//! The functions of the statement that is being compiled, and the limits on inlining them. A
-//! statement is compiled on one thread.
+//! The functions of the statement that is being compiled, and the limits on inlining them.
 
 use super::{FUNCTION_PREFIX, UserFunction, UserFunctions};
 use crate::compile::Session;
+use crate::compile::context::CompileContext;
 use crate::sql::{Error, walk};
 use leat_values::SqlState;
 use sqlparser::ast;
 use sqlparser::tokenizer::Location;
-use std::cell::RefCell;
 use std::sync::Arc;
 
 /// The operands that inlining may create for one statement.
@@ -25,29 +24,28 @@ const DEPTH_MAX: usize = 200;
 /// The size of the functions that are stored with one statement.
 const STORED_BYTES_MAX: usize = 512 << 10;
 
-thread_local! {
-    static CURRENT: RefCell<Option<Expansion>> = const { RefCell::new(None) };
-}
-
-struct Expansion {
+#[derive(Debug, Default)]
+pub(in crate::compile) struct Expansion {
     functions: UserFunctions,
     /// The functions whose bodies are being compiled, and the depths of those.
     stack: Vec<(String, usize)>,
     operands: usize,
 }
 
-/// Restores the previous functions, also after a panic.
-pub(in crate::compile) struct ExpansionGuard(Option<Expansion>);
+/// Restores the previous functions.
+pub(in crate::compile) struct ExpansionGuard {
+    context: CompileContext,
+    outer: UserFunctions,
+}
 
 impl Drop for ExpansionGuard {
     fn drop(&mut self) {
-        let operands = CURRENT.take().map_or(0, |inner| inner.operands);
-        CURRENT.set(self.0.take().map(|outer| Expansion { operands, ..outer }));
+        self.context.expansion().functions = std::mem::take(&mut self.outer);
     }
 }
 
 /// Lets expressions call the functions of a statement or a view, as long as the result lives.
-pub(in crate::compile) fn enter(session: &Session) -> Result<ExpansionGuard, Error> {
+pub(in crate::compile) fn enter(session: &Session, context: &CompileContext) -> Result<ExpansionGuard, Error> {
     let (mut functions, mut bytes, at) = (UserFunctions::default(), 0, Location::new(0, 0));
     let is_supported = session.corrections().has_user_functions;
     for (name, value) in session.iter().filter(|(name, _)| name.starts_with(FUNCTION_PREFIX) && is_supported) {
@@ -58,29 +56,23 @@ pub(in crate::compile) fn enter(session: &Session) -> Result<ExpansionGuard, Err
         let unreadable = || Error::at(at, format!("the stored {name} cannot be read"));
         functions.put(Arc::new(UserFunction::decode(value).ok_or_else(unreadable)?));
     }
-    Ok(enter_with(functions))
+    Ok(enter_with(functions, context))
 }
 
-pub(super) fn enter_with(functions: UserFunctions) -> ExpansionGuard {
-    let operands = CURRENT.with_borrow(|outer| outer.as_ref().map_or(0, |outer| outer.operands));
-    ExpansionGuard(CURRENT.replace(Some(Expansion { functions, stack: Vec::new(), operands })))
+pub(super) fn enter_with(functions: UserFunctions, context: &CompileContext) -> ExpansionGuard {
+    let outer = std::mem::replace(&mut context.expansion().functions, functions);
+    ExpansionGuard { context: context.clone(), outer }
 }
 
-fn with_current<T>(access: impl FnOnce(&mut Expansion) -> T) -> Option<T> {
-    CURRENT.with_borrow_mut(|current| current.as_mut().map(access))
-}
-
-pub(super) fn find(name: &str) -> Option<Arc<UserFunction>> {
-    with_current(|current| current.functions.get(name).cloned())?
+pub(super) fn find(name: &str, context: &CompileContext) -> Option<Arc<UserFunction>> {
+    context.expansion().functions.get(name).cloned()
 }
 
 /// Counts operands before they are created.
-pub(super) fn reserve(operands: usize, at: Location) -> Result<(), Error> {
-    let total = with_current(|current| {
-        current.operands = current.operands.saturating_add(operands);
-        current.operands
-    });
-    if total > Some(OPERANDS_MAX) {
+pub(super) fn reserve(operands: usize, at: Location, context: &CompileContext) -> Result<(), Error> {
+    let mut expansion = context.expansion();
+    expansion.operands = expansion.operands.saturating_add(operands);
+    if expansion.operands > OPERANDS_MAX {
         return Err(too_complex(at, format!("the calls of functions expand to more than {OPERANDS_MAX} operands")));
     }
     Ok(())
@@ -91,10 +83,11 @@ pub(super) fn descend<T>(
     function: &UserFunction,
     at: Location,
     compile: impl FnOnce() -> Result<T, Error>,
+    context: &CompileContext,
 ) -> Result<T, Error> {
     let (name, depth) = (function.name(), depth_of(&function.syntax.body) + 1);
-    let is_nested = with_current(|current| !current.stack.is_empty()) == Some(true);
-    reserve(function.text().len() / OPERAND_BYTES + usize::from(is_nested) * NESTED_CALL_OPERANDS, at)?;
+    let is_nested = !context.expansion().stack.is_empty();
+    reserve(function.text().len() / OPERAND_BYTES + usize::from(is_nested) * NESTED_CALL_OPERANDS, at, context)?;
     let push = |Expansion { stack, .. }: &mut Expansion| {
         if let Some(start) = stack.iter().position(|(caller, _)| caller == name) {
             let cycle: Vec<&str> = stack[start..].iter().map(|(caller, _)| caller.as_str()).chain([name]).collect();
@@ -108,9 +101,9 @@ pub(super) fn descend<T>(
         stack.push((name.to_owned(), depth));
         Ok(())
     };
-    with_current(push).transpose()?;
+    push(&mut context.expansion())?;
     let result = compile();
-    with_current(|current| current.stack.pop());
+    context.expansion().stack.pop();
     result
 }
 

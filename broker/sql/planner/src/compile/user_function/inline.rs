@@ -5,10 +5,12 @@ use super::UserFunction;
 use super::conversion::Conversion;
 use super::expansion::{self, OPERAND_BYTES};
 use crate::compile::aggregate::is_aggregate;
+use crate::compile::context::CompileContext;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
+use crate::compile::typer::ConstantResolver;
 use crate::compile::typer::{Resolver, compile_expr, location_of};
-use crate::compile::{call, nested, notices, postgresql};
+use crate::compile::{call, nested, postgresql};
 use crate::optimize::expressions::substitute;
 use crate::sql::{Error, Identifier, Schema, parameter_index, to_identifier};
 use leat_values::SqlState;
@@ -25,13 +27,16 @@ pub(in crate::compile) fn compile_call(
     expr: &ast::Expr,
     caller: &mut dyn Resolver,
 ) -> Result<Option<TypedExpr>, Error> {
+    let context = &caller.context();
     let ast::Expr::Function(written @ ast::Function { args: FunctionArguments::List(list), .. }) = expr else {
         return Ok(None);
     };
     let parts: Vec<_> = written.name.0.iter().filter_map(ast::ObjectNamePart::as_ident).collect();
     let function = match parts[..] {
-        [name] => expansion::find(&name.value),
-        [schema, name] if Schema::of(&to_identifier(schema)) == Some(Schema::Public) => expansion::find(&name.value),
+        [name] => expansion::find(&name.value, context),
+        [schema, name] if Schema::of(&to_identifier(schema)) == Some(Schema::Public) => {
+            expansion::find(&name.value, context)
+        }
         _ => None,
     };
     let (Some(function), at) = (function, location_of(expr)) else { return Ok(None) };
@@ -48,7 +53,7 @@ pub(in crate::compile) fn compile_call(
             format!("{name} is not an aggregate or a window function"),
         ));
     }
-    let arguments = call::arguments(written, at)?;
+    let arguments = call::arguments(written, at, context)?;
     if arguments.len() != count || list.args.len() != count {
         let error = Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("wrong number of arguments for {name}"));
         return Err(error.expected(function.signature()));
@@ -66,7 +71,8 @@ fn inline(
     caller: &dyn Resolver,
     at: Location,
 ) -> Result<TypedExpr, Error> {
-    let (name, rules) = (function.name(), DialectRules { now_ms: caller.rules().now_ms, ..function.rules() });
+    let context = &caller.context();
+    let (name, rules) = (function.name(), DialectRules { now: caller.rules().now, ..function.rules() });
     let (mut arguments, mut parameters) = (Vec::new(), Vec::new());
     for ((parameter, to), value) in function.syntax.parameters.iter().zip(values) {
         let conversion = Conversion { to, rules, origin: caller, at };
@@ -79,13 +85,14 @@ fn inline(
         arguments.push(argument);
     }
     // The body's notices were for its author, and its locations are in another statement.
-    let mut result = notices::muted(|| body(function, ParameterResolver { rules, parameters })).map_err(|error| {
-        let message = match error.state {
-            Some(SqlState::STATEMENT_TOO_COMPLEX | SqlState::INVALID_RECURSION) => error.message.clone(),
-            _ => format!("in the function '{name}': {}", error.message),
-        };
-        Error { line: at.line, column: at.column, message, ..error }
-    })?;
+    let mut result =
+        context.muted(|| body(function, ParameterResolver { rules, parameters, context })).map_err(|error| {
+            let message = match error.state {
+                Some(SqlState::STATEMENT_TOO_COMPLEX | SqlState::INVALID_RECURSION) => error.message.clone(),
+                _ => format!("in the function '{name}': {}", error.message),
+            };
+            Error { line: at.line, column: at.column, message, ..error }
+        })?;
     let size = Size::of(&result.expr, &Vec::from_iter(arguments.iter().map(|argument| Size::of(argument, &[]))));
     if size.depth > DEPTH_MAX {
         return Err(expansion::too_complex(
@@ -93,7 +100,7 @@ fn inline(
             format!("this call expands to more than {DEPTH_MAX} levels of operators"),
         ));
     }
-    expansion::reserve(size.operands, at)?;
+    expansion::reserve(size.operands, at, context)?;
     substitute(&mut result.expr, &arguments);
     if caller.rules().errors_are_null && size.depth > 1 {
         result.expr = Expr::OrNull(result.expr.into());
@@ -102,19 +109,21 @@ fn inline(
 }
 
 /// Checks the types and the body of a function.
-pub(super) fn check(function: &UserFunction) -> Result<(), Error> {
+pub(super) fn check(function: &UserFunction, context: &CompileContext) -> Result<(), Error> {
     // Each caller decides whether it can read the clock.
-    let (rules, mut parameters) = (DialectRules { now_ms: Some(0), ..function.rules() }, Vec::new());
+    let (rules, mut parameters) =
+        (DialectRules { now: Some(crate::compile::StatementTime::from_millis(0)), ..function.rules() }, Vec::new());
     for (column, (name, to)) in function.syntax.parameters.iter().enumerate() {
-        let conversion = Conversion { to, rules, origin: &rules, at: name.at };
+        let conversion = Conversion { to, rules, origin: &ConstantResolver(rules, context), at: name.at };
         parameters.push((name, conversion.split(conversion.null()?, column).0));
     }
-    body(function, ParameterResolver { rules, parameters }).map(drop)
+    body(function, ParameterResolver { rules, parameters, context }).map(drop)
 }
 
 fn body(function: &UserFunction, mut resolver: ParameterResolver<'_>) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     let (syntax, at) = (&function.syntax, location_of(&function.syntax.body));
-    let mut value = expansion::descend(function, at, || compile_expr(&syntax.body, &mut resolver))?;
+    let mut value = expansion::descend(function, at, || compile_expr(&syntax.body, &mut resolver), context)?;
     let conversion = Conversion { to: &syntax.result, rules: resolver.rules, origin: &resolver, at };
     value = conversion.result(value).map_err(|error| Error {
         message: format!("invalid result of {}: {}", function.name(), error.message),
@@ -127,12 +136,13 @@ fn body(function: &UserFunction, mut resolver: ParameterResolver<'_>) -> Result<
     let null = Expr::Literal(Value::Null);
     if resolver.rules.has_postgres_types {
         let nulls = syntax.parameters.iter().map(|_| TypedExpr::new(null.clone(), Type::Null));
-        return postgresql::case(is_null.collect(), nulls.chain([value]).collect(), resolver.rules, at);
+        return postgresql::case(is_null.collect(), nulls.chain([value]).collect(), resolver.rules, at, context);
     }
     Ok(TypedExpr::new(Expr::Case(is_null.map(|it| (it, null.clone())).collect(), value.expr.into()), value.data_type))
 }
 
 struct ParameterResolver<'a> {
+    context: &'a CompileContext,
     rules: DialectRules,
     parameters: Vec<(&'a Identifier, TypedExpr)>,
 }
@@ -142,11 +152,15 @@ impl Resolver for ParameterResolver<'_> {
         self.rules
     }
 
+    fn context(&self) -> CompileContext {
+        self.context.clone()
+    }
+
     fn resolve_name(&mut self, expr: &ast::Expr) -> Result<TypedExpr, Error> {
         let (first, fields) = match expr {
             ast::Expr::Identifier(name) => (name, &[][..]),
             ast::Expr::CompoundIdentifier(parts) if !parts.is_empty() => (&parts[0], &parts[1..]),
-            _ => return self.rules.resolve_name(expr),
+            _ => return ConstantResolver(self.rules, self.context).resolve_name(expr),
         };
         let named = self.parameters.iter().find(|(name, _)| name.text.eq_ignore_ascii_case(&first.value));
         let Some((_, value)) = named.or_else(|| self.parameters.get(parameter_index(&first.value)?)) else {
@@ -157,7 +171,9 @@ impl Resolver for ParameterResolver<'_> {
             );
             return Err(error.suggest(&first.value, self.parameters.iter().map(|(name, _)| name.text.as_str())));
         };
-        fields.iter().try_fold(value.clone(), |value, name| nested::field(value, &to_identifier(name), self.rules))
+        fields.iter().try_fold(value.clone(), |value, name| {
+            nested::field(value, &to_identifier(name), self.rules, &self.context())
+        })
     }
 
     fn compile_call(&mut self, _: &ast::Function, name: &str, at: Location) -> Result<Option<TypedExpr>, Error> {

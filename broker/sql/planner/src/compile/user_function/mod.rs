@@ -8,12 +8,14 @@ mod expansion;
 mod inline;
 mod statement;
 
-pub(super) use expansion::enter;
+pub(super) use expansion::{Expansion, enter};
 pub(super) use inline::compile_call;
 pub use statement::FunctionAction;
 pub(super) use statement::compile;
 
 use super::{Catalog, Dialect, DialectRules, Session, postgresql, types_of};
+use crate::compile::context::CompileContext;
+use crate::compile::typer::ConstantResolver;
 use crate::sql::{self, FunctionStatement, FunctionSyntax, Statement, StatementKind};
 use leat_values::postgres::PgType;
 use sqlparser::ast::DataType;
@@ -100,9 +102,12 @@ impl UserFunction {
     }
 
     fn pg_type(&self, to: &DataType) -> PgType {
+        let context = &CompileContext::default();
         let rules = self.rules();
-        let null = conversion::Conversion { to, rules, origin: &rules, at: self.syntax.name.at }.null();
-        null.map_or(PgType::UNKNOWN, |null| postgresql::pg_type(&null, &rules))
+        let null =
+            conversion::Conversion { to, rules, origin: &ConstantResolver(rules, context), at: self.syntax.name.at }
+                .null();
+        null.map_or(PgType::UNKNOWN, |null| postgresql::pg_type(&null, &ConstantResolver(rules, context)))
     }
 
     fn key(&self) -> String {

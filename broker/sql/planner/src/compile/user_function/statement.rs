@@ -1,13 +1,12 @@
 //! Compiles `CREATE FUNCTION`, `DROP FUNCTION` and `SHOW CREATE FUNCTION`.
 
 use super::{Settings, UserFunction, UserFunctions, expansion, inline};
+use crate::compile::context::CompileContext;
 use crate::compile::edition::EDITION_SETTINGS;
 use crate::compile::edition::needs_newer_rules;
 use crate::compile::scope::Scope;
 use crate::compile::typer::{RowResolver, compile_expr};
-use crate::compile::{
-    Catalog, DIALECT_SETTING, Dialect, DialectRules, Session, TYPE_PREFIX, ZONE_SETTING, notices, query,
-};
+use crate::compile::{Catalog, DIALECT_SETTING, Dialect, DialectRules, Session, TYPE_PREFIX, ZONE_SETTING, query};
 use crate::sql::{self, Error, ErrorKind, FunctionStatement, FunctionSyntax, Identifier, StatementKind, walk};
 use leat_values::SqlState;
 use std::collections::BTreeSet;
@@ -40,6 +39,7 @@ pub(in crate::compile) fn compile(
     statement: &FunctionStatement,
     catalog: &Catalog,
     session: &Session,
+    context: &CompileContext,
 ) -> Result<FunctionAction, Error> {
     let functions = &catalog.functions;
     match statement {
@@ -58,7 +58,7 @@ pub(in crate::compile) fn compile(
                 return Err(error.expected("OR REPLACE, IF NOT EXISTS or another name: functions are not overloaded"));
             }
             let function = Arc::new(define(function, catalog, session));
-            check_with_callers(&function, functions)?;
+            check_with_callers(&function, functions, context)?;
             Ok(FunctionAction::Create { function, replaces })
         }
         FunctionStatement::Drop { name, if_exists: true, .. } if functions.get(&name.text).is_none() => {
@@ -109,15 +109,19 @@ fn define(syntax: &FunctionSyntax, catalog: &Catalog, session: &Session) -> User
 }
 
 /// Checks a function, and that those which call its previous version can call it.
-fn check_with_callers(function: &Arc<UserFunction>, existing: &UserFunctions) -> Result<(), Error> {
+fn check_with_callers(
+    function: &Arc<UserFunction>,
+    existing: &UserFunctions,
+    context: &CompileContext,
+) -> Result<(), Error> {
     let (mut functions, at) = (existing.clone(), function.syntax.name.at);
     functions.put(function.clone());
-    let _functions = expansion::enter_with(functions);
-    inline::check(function)?;
+    let _functions = expansion::enter_with(functions, context);
+    inline::check(function, context)?;
     let (mut pending, mut checked) = (existing.callers(function), BTreeSet::from([function.key()]));
     while let Some(caller) = pending.pop() {
         if checked.insert(caller.key()) {
-            notices::muted(|| inline::check(caller)).map_err(|error| {
+            context.muted(|| inline::check(caller, context)).map_err(|error| {
                 let message =
                     format!("function '{}' calls it, and would no longer compile: {}", caller.name(), error.message);
                 Error { line: at.line, column: at.column, message, ..error }
@@ -150,13 +154,14 @@ fn check_new_name(Identifier { text, at, .. }: &Identifier, functions: &UserFunc
 
 /// Whether a call of this name means something in any dialect. No single table has all such names.
 fn is_built_in(name: &str) -> bool {
+    let context = &CompileContext::default();
     let unknown = ErrorKind::UnknownFunction(name.to_owned());
     let is_unknown = |arguments: &str| {
         let statement = sql::parse(&format!("SELECT {name}({arguments})")).ok().and_then(|mut all| all.pop());
         let Some(StatementKind::Select(query)) = statement.map(|it| it.kind) else { return false };
         let Some(call) = query.select.projection.first().and_then(walk::item_expr) else { return false };
         [Dialect::Ksql, Dialect::Flink, Dialect::Standard, Dialect::Postgres].into_iter().all(|dialect| {
-            compile_expr(call, &mut RowResolver(&Scope::empty(DialectRules::latest(dialect))))
+            compile_expr(call, &mut RowResolver(&Scope::empty(DialectRules::latest(dialect), context)))
                 .is_err_and(|error| error.kind.as_deref() == Some(&unknown))
         })
     };

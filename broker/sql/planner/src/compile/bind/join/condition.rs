@@ -3,6 +3,7 @@
 use crate::compile::bind::calc::{boolean, not, uses_column};
 use crate::compile::bind::relation::Relation;
 use crate::compile::coerce::coerce_pair;
+use crate::compile::context::CompileContext;
 use crate::compile::query::implicit_name;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::{DialectRules, Session};
@@ -130,6 +131,7 @@ impl Condition {
         right_key: &[Expr],
         session: &Session,
     ) -> Result<Option<&'q ast::Expr>, Error> {
+        let context = &scope.context;
         if let Some(expanded) = crate::compile::row_comparison::expand(conjunct, scope.rules)? {
             for part in crate::sql::walk::conjuncts(&expanded) {
                 self.add(part, scope, right_key, session)?;
@@ -159,6 +161,7 @@ impl Condition {
                         nulls_match,
                         scope.rules,
                         location_of(conjunct),
+                        context,
                     )?;
                     return Ok(Some(*right_ast));
                 }
@@ -174,13 +177,14 @@ impl Condition {
         nulls_match: bool,
         rules: DialectRules,
         at: Location,
+        context: &CompileContext,
     ) -> Result<(), Error> {
         let mut values = [operands[0].1.clone(), operands[1].1.clone()];
         if let [(Some(a_name), a), (Some(b_name), b)] = &operands
             && a.data_type != b.data_type
             && a.data_type.in_millis() == b.data_type.in_millis()
         {
-            crate::compile::notices::add(Notice::warning(
+            context.note(Notice::warning(
                 Code::InexactValue,
                 format!(
                     "the join compares the {} '{a_name}' with the {} '{b_name}', so only whole milliseconds match. \
@@ -189,10 +193,10 @@ impl Condition {
                 ),
             ));
         }
-        crate::compile::system::align(&mut values, rules, at)?;
-        strict::align_compared(&mut values, rules);
+        crate::compile::system::align(&mut values, rules, at, context)?;
+        strict::align_compared(&mut values, rules, context);
         let [left, right] = values;
-        let (left, right, data_type) = coerce_pair(left, right, at)?;
+        let (left, right, data_type) = coerce_pair(left, right, at, context)?;
         self.equalities.push(Equality {
             exprs: [left, right],
             data_type,
@@ -210,10 +214,17 @@ impl Condition {
         operands: Vec<Field>,
         rules: DialectRules,
         at: Location,
+        context: &CompileContext,
     ) -> Result<(), Error> {
         let moved: Vec<Equality> = self.equalities.drain(..operands.len()).collect();
         for (Equality { operands: [left, _], nulls_match, .. }, right) in moved.into_iter().zip(operands) {
-            self.add_equality([left, (None, TypedExpr::new(right.expr, right.data_type))], nulls_match, rules, at)?;
+            self.add_equality(
+                [left, (None, TypedExpr::new(right.expr, right.data_type))],
+                nulls_match,
+                rules,
+                at,
+                context,
+            )?;
         }
         Ok(())
     }

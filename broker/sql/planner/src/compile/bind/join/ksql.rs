@@ -7,6 +7,7 @@ use super::condition::{Condition, Equality, shifted};
 use super::result::joined_value;
 use crate::compile::bind::relation::{Record, Relation, Selection, column_of, field_of};
 use crate::compile::column_namer::unused_name;
+use crate::compile::context::CompileContext;
 use crate::compile::fields::ResultFields;
 use crate::compile::scope::TypedExpr;
 use crate::sql::Error;
@@ -44,6 +45,7 @@ impl KsqlJoin {
         sides: &[Relation; 2],
         condition: &mut Condition,
         at: Location,
+        context: &CompileContext,
     ) -> Result<Option<KsqlJoin>, Error> {
         let [equality] = &condition.equalities[..] else { return Ok(None) };
         if !sides.iter().all(|side| side.scope.rules.has_ksql_joins) {
@@ -57,7 +59,7 @@ impl KsqlJoin {
             for (left, right) in left.iter().zip(right) {
                 let operand =
                     |it: &Field| (Some(it.name.clone()), TypedExpr::new(it.expr.clone(), it.data_type.clone()));
-                bounds.add_equality([operand(left), operand(right)], false, sides[0].scope.rules, at)?;
+                bounds.add_equality([operand(left), operand(right)], false, sides[0].scope.rules, at, context)?;
             }
             condition.equalities.extend_from_slice(&bounds.equalities[..compared_bounds(&records, at)?]);
         }
@@ -95,6 +97,7 @@ impl KsqlJoin {
         first_right: usize,
         is_regular: bool,
         fallback: Option<Format>,
+        context: &CompileContext,
     ) {
         let is_of_tables = is_regular && self.records.iter().all(|it| it.is_key_unique) && self.is_on_key(1);
         if is_of_tables && !self.is_on_key(0) && matches!(kind, JoinKind::Inner | JoinKind::Left) {
@@ -104,7 +107,7 @@ impl KsqlJoin {
             return;
         }
         let operands = if kind == JoinKind::Full { Vec::new() } else { self.operands(first_right) };
-        let value = joined_value(&self.equality, kind, first_right);
+        let value = joined_value(&self.equality, kind, first_right, context);
         let has_column = operands.iter().any(|operand| column_of(operand).is_some());
         let names = self.equality.operands.iter().filter(|(_, operand)| column_of(&operand.expr).is_some());
         let name = match names.filter_map(|(name, _)| name.clone()).next() {
@@ -114,7 +117,7 @@ impl KsqlJoin {
         if !has_column {
             joined.scope.add_synthetic_key(name.clone(), value.clone());
         }
-        let bound = |it: &Equality| field_of(it.field(0).name, joined_value(it, kind, first_right));
+        let bound = |it: &Equality| field_of(it.field(0).name, joined_value(it, kind, first_right, context));
         let key_window = self.records[0].key_window.filter(|_| !self.bounds.is_empty());
         joined.record = Record {
             key: std::iter::once(field_of(name, value)).chain(self.bounds.iter().map(bound)).collect(),

@@ -80,6 +80,7 @@ impl Binder<'_> {
         may_filter: bool,
         cx: Context<'_>,
     ) -> Result<Relation, Error> {
+        let context = self.context;
         let kind = clause.kind;
         for (_, side) in sides.iter_mut().enumerate().filter(|(index, _)| is_padded(kind, *index)) {
             self.compute_scope(side)?;
@@ -98,6 +99,7 @@ impl Binder<'_> {
                 false,
                 sides[0].scope.rules,
                 name.at,
+                context,
             )?;
         }
         let using = condition.equalities.clone();
@@ -124,7 +126,8 @@ impl Binder<'_> {
         // In `WHERE`, a name that these sides lack can still belong to a later table.
         scope.set_outer(None);
         scope.is_tentative = true;
-        let ksql = if inputs.has_ksql_form { KsqlJoin::new(&sides, &mut condition, clause.table.at)? } else { None };
+        let ksql =
+            if inputs.has_ksql_form { KsqlJoin::new(&sides, &mut condition, clause.table.at, context)? } else { None };
         let mut fallible = Vec::new();
         // A row waits for a match of `ON`, whatever `WHERE` then says.
         if may_filter && clause.wait_ms.is_none() {
@@ -154,16 +157,23 @@ impl Binder<'_> {
             && (is_lookup_in_batch || matches!(mode, JoinMode::Lookup(_) | JoinMode::Temporal(_)))
             && !ksql.as_ref().is_some_and(KsqlJoin::is_windowed);
         let (mut joined, right, first_right) = self.add_join(&mut join, mode)?;
-        let merged = using.iter().map(|it| (it.field(0).name, joined_value(it, kind, first_right))).collect();
+        let merged = using.iter().map(|it| (it.field(0).name, joined_value(it, kind, first_right, context))).collect();
         joined.scope = Scope::joined(joined.scope, right.shifted(first_right), merged);
         let is_flat = is_single_lookup && self.is_flat;
         join.condition.equalities.retain(|equality| !equality.is_correlation);
-        joined.record = joined_record(&join.condition.equalities, kind, first_right, is_flat, cx.session);
+        joined.record = joined_record(&join.condition.equalities, kind, first_right, is_flat, cx.session, context);
         if inputs.has_ksql_form && !is_single_lookup {
             joined.scope.use_ksql_names();
             if let Some(ksql) = ksql {
                 let mut formats = self.scans[joined.scan..].iter().map(|site| site.definition.key_format);
-                ksql.set_key(&mut joined, kind, first_right, is_regular, formats.find(|it| *it != Format::None));
+                ksql.set_key(
+                    &mut joined,
+                    kind,
+                    first_right,
+                    is_regular,
+                    formats.find(|it| *it != Format::None),
+                    context,
+                );
             }
         }
         self.filter_by_clock(joined, &timed, cx)

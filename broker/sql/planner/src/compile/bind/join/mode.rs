@@ -210,7 +210,7 @@ impl Binder<'_> {
         let Within { before_ms, after_ms, grace_ms } = within;
         let emits_unmatched_eagerly = grace_ms.is_none() && !self.is_batch;
         if emits_unmatched_eagerly && (0..2).any(|side| join.kind.emits_unmatched(side)) {
-            crate::compile::notices::add(Notice::warning(
+            self.context.note(Notice::warning(
                 Code::Semantics,
                 "an outer join without GRACE PERIOD emits a row with nulls if it reads the row before \
                  its match, and the order in which it reads two topics varies. Add GRACE PERIOD after WITHIN to wait \

@@ -2,6 +2,7 @@
 
 use super::condition::{Equality, shifted};
 use crate::compile::bind::relation::Record;
+use crate::compile::context::CompileContext;
 use crate::compile::grouped::is_grouped;
 use crate::compile::postgresql::{representative, retyped};
 use crate::compile::scope::{Scope, TypedExpr};
@@ -13,15 +14,20 @@ use leat_values::expr::Expr;
 use leat_values::value::Type;
 
 /// The value that both sides of an equality have in a joined row, or the one side that it has.
-pub(super) fn joined_value(equality: &Equality, kind: JoinKind, first_right: usize) -> TypedExpr {
+pub(super) fn joined_value(
+    equality: &Equality,
+    kind: JoinKind,
+    first_right: usize,
+    context: &CompileContext,
+) -> TypedExpr {
     let [(_, left), (_, right)] = equality.operands.clone();
     match kind {
         JoinKind::Right => TypedExpr::new(shifted(right.expr, first_right), right.data_type),
         JoinKind::Full => {
-            let original = representative(&[left.expr, right.expr], &equality.data_type);
+            let original = representative(&[left.expr, right.expr], &equality.data_type, context);
             let [left, right] = equality.exprs.clone();
             TypedExpr::new(
-                retyped(&original, Expr::Coalesce(vec![left, shifted(right, first_right)])),
+                retyped(&original, Expr::Coalesce(vec![left, shifted(right, first_right)]), context),
                 equality.data_type.clone(),
             )
         }
@@ -37,10 +43,11 @@ pub(super) fn joined_record(
     first_right: usize,
     is_single_lookup: bool,
     session: &Session,
+    context: &CompileContext,
 ) -> Record {
     let mut record = Record { omits_null_key: kind != JoinKind::Inner, ..Record::default() };
     for (index, equality) in equalities.iter().enumerate() {
-        let value = joined_value(equality, kind, first_right);
+        let value = joined_value(equality, kind, first_right, context);
         if record.key.iter().any(|field| field.expr == value.expr) {
             continue;
         }

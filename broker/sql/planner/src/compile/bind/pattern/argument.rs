@@ -5,6 +5,7 @@ use super::variables::Variables;
 use crate::compile::aggregate::is_aggregate;
 use crate::compile::bind::is_subquery;
 use crate::compile::call::arguments;
+use crate::compile::context::CompileContext;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, RowResolver, compile_expr, location_of};
@@ -62,6 +63,10 @@ impl Resolver for ArgumentResolver<'_> {
         self.input.rules
     }
 
+    fn context(&self) -> CompileContext {
+        self.input.context.clone()
+    }
+
     fn hint(&self, expr: &Expr) -> LogicalType {
         self.input.hint(expr)
     }
@@ -77,12 +82,13 @@ impl Resolver for ArgumentResolver<'_> {
     }
 
     fn resolve_name(&mut self, expr: &ast::Expr) -> Result<TypedExpr, Error> {
+        let context = &self.context();
         if let ast::Expr::CompoundIdentifier(parts) = expr
             && let [first, column, fields @ ..] = &Vec::from_iter(parts.iter().map(to_identifier))[..]
         {
             if self.variables.find(first).is_some() {
                 self.read(Some(first), first.at)?;
-                let field = |value, name| crate::compile::nested::field(value, name, self.input.rules);
+                let field = |value, name| crate::compile::nested::field(value, name, self.input.rules, context);
                 return fields.iter().try_fold(self.input.column(column)?, field);
             } else if !self.input.is_qualifier(first) && self.input.find(first).is_none() {
                 return Err(self.variables.unknown(first));
@@ -93,16 +99,17 @@ impl Resolver for ArgumentResolver<'_> {
     }
 
     fn compile_call(&mut self, call: &ast::Function, name: &str, at: Location) -> Result<Option<TypedExpr>, Error> {
+        let context = &self.context();
         let value = match name {
             "CLASSIFIER" => {
-                match arguments(call, at)?[..] {
+                match arguments(call, at, context)?[..] {
                     [] => self.read(None, at)?,
                     [ast::Expr::Identifier(variable)] => self.read(Some(&to_identifier(variable)), at)?,
                     _ => return Err(super::references::invalid_arguments(name, "[variable]", at)),
                 }
                 TypedExpr::new(Expr::Column(self.width), Type::String)
             }
-            "MATCH_NUMBER" if arguments(call, at)?.is_empty() => {
+            "MATCH_NUMBER" if arguments(call, at, context)?.is_empty() => {
                 TypedExpr::new(Expr::Column(self.width + 1), Type::BigInt)
             }
             "MATCH_NUMBER" => return Err(super::references::invalid_arguments(name, "", at)),

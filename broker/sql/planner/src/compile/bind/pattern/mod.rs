@@ -14,6 +14,7 @@ use super::calc::{NULL, is_null};
 use super::relation::{Relation, column_of, field_of};
 use super::{Binder, Context};
 use crate::compile::Dialect;
+use crate::compile::context::CompileContext;
 use crate::compile::postgresql::retyped;
 use crate::compile::session::{DialectRules, Session};
 use crate::compile::typer::{compile_expr, condition};
@@ -61,7 +62,7 @@ impl Binder<'_> {
         // Aggregates see the rows in the order of the match.
         (input.scope.row_order, input.scope.has_lost_order) = (Vec::new(), false);
         self.trace(&mut input);
-        let mut plan = initial_plan(clause, &variables, input.scope.rules)?;
+        let mut plan = initial_plan(clause, &variables, input.scope.rules, self.context)?;
         let keys = order::partition_fields(clause, &input.scope, cx)?;
         plan.keys = [self.append(&mut input, &keys)?, constants.clone()].concat();
         let order = self.order_pattern(&mut input, clause, &mut plan, cx)?;
@@ -90,7 +91,7 @@ impl Binder<'_> {
                 column.map(|it| resolver.add(Reference::Column(Navigation::default(), it), true, time_type()))
             }
         };
-        let measures = compile_measures(resolver, &mut plan, time, &constants, cx.session)?;
+        let measures = compile_measures(resolver, &mut plan, time, &constants, cx.session, self.context)?;
         plan.check().map_err(|error| Error::at(clause.at, error.to_string()))?;
         self.add_match(input, clause, plan, [keys, order], measures)
     }
@@ -141,7 +142,12 @@ fn shows_unmatched(clause: &MatchClause) -> bool {
 }
 
 /// The parts of a plan that do not depend on its input.
-fn initial_plan(clause: &MatchClause, variables: &Variables, rules: DialectRules) -> Result<MatchRecognize, Error> {
+fn initial_plan(
+    clause: &MatchClause,
+    variables: &Variables,
+    rules: DialectRules,
+    context: &CompileContext,
+) -> Result<MatchRecognize, Error> {
     let follows_flink = rules.dialect == Dialect::Flink;
     let skip = match &clause.skip {
         None if follows_flink => Skip::ToNextRow,
@@ -150,7 +156,7 @@ fn initial_plan(clause: &MatchClause, variables: &Variables, rules: DialectRules
         Some(SkipClause::ToFirst(name)) => Skip::ToFirst(variables.resolve(name)?),
         Some(SkipClause::ToLast(name)) => Skip::ToLast(variables.resolve(name)?),
     };
-    let within_ms = clause.within.as_ref().map(|interval| order::within_ms(interval, rules));
+    let within_ms = clause.within.as_ref().map(|interval| order::within_ms(interval, rules, context));
     let variable = |name: &String| Variable { name: name.clone(), condition: None, references: Vec::new() };
     Ok(MatchRecognize {
         keys: Vec::new(),
@@ -192,6 +198,7 @@ fn compile_measures(
     time: Option<usize>,
     constants: &[usize],
     session: &Session,
+    context: &CompileContext,
 ) -> Result<Measures, Error> {
     let (clause, mut fields) = (resolver.clause, Vec::new());
     if clause.rows == RowsPerMatch::One && clause.measures.is_empty() && clause.partition_by.is_empty() {
@@ -202,7 +209,8 @@ fn compile_measures(
         let mut value = compile_expr(expr, &mut resolver)?;
         if shows_unmatched(clause) {
             let is_unmatched = is_null(Expr::Column(resolver.add(Reference::IsTimeout, true, Type::Boolean)));
-            value.expr = retyped(&value.expr, Expr::Case(vec![(is_unmatched, NULL)], value.expr.clone().into()));
+            value.expr =
+                retyped(&value.expr, Expr::Case(vec![(is_unmatched, NULL)], value.expr.clone().into()), context);
         }
         fields.push(field_of(session.column_alias(name, resolver.scope.rules), value));
     }

@@ -4,10 +4,12 @@ use crate::compile::bind::order::{sort_field, sort_key};
 use crate::compile::bind::relation::{Relation, column_of, field_of};
 use crate::compile::bind::{Binder, Context};
 use crate::compile::coerce::coerce;
+use crate::compile::context::CompileContext;
 use crate::compile::over::partition_keys;
 use crate::compile::query::implicit_name;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
+use crate::compile::typer::ConstantResolver;
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::notice::{Code, Notice};
 use crate::sql::walk::{contains, function_name};
@@ -26,10 +28,10 @@ pub(super) fn needs_time(form: &str, at: Location) -> Error {
         .expected("an ORDER BY that starts with a TIMESTAMP, a DATE or a BIGINT of milliseconds, ascending")
 }
 
-pub(super) fn within_ms(interval: &ast::Expr, rules: DialectRules) -> Result<i64, Error> {
+pub(super) fn within_ms(interval: &ast::Expr, rules: DialectRules, context: &CompileContext) -> Result<i64, Error> {
     let ms = match interval {
-        ast::Expr::Interval(_) => crate::compile::time::literal_ms(interval, rules),
-        _ => parameter_ms(interval, rules),
+        ast::Expr::Interval(_) => crate::compile::time::literal_ms(interval, rules, context),
+        _ => parameter_ms(interval, rules, context),
     };
     ms.filter(|ms| *ms > 0).ok_or_else(|| {
         Error::at(location_of(interval), "invalid interval for WITHIN")
@@ -37,9 +39,10 @@ pub(super) fn within_ms(interval: &ast::Expr, rules: DialectRules) -> Result<i64
     })
 }
 
-fn parameter_ms(interval: &ast::Expr, mut rules: DialectRules) -> Option<i64> {
-    crate::compile::parameters::declare(interval, || Some(PgType::INTERVAL));
-    let value = compile_expr(interval, &mut rules).ok().filter(|it| it.expr.is_constant())?;
+fn parameter_ms(interval: &ast::Expr, rules: DialectRules, context: &CompileContext) -> Option<i64> {
+    crate::compile::parameters::declare(interval, || Some(PgType::INTERVAL), context);
+    let value =
+        compile_expr(interval, &mut ConstantResolver(rules, context)).ok().filter(|it| it.expr.is_constant())?;
     let length = value.expr.eval(&[]).ok()?.as_int()?;
     match value.data_type {
         Type::Interval => Some(length),
@@ -122,7 +125,7 @@ impl Binder<'_> {
         let time = match value.data_type {
             Type::BigInt => value.expr,
             Type::Date | Type::Timestamp | Type::TimestampMicros => {
-                coerce(crate::compile::time::to_millis(value), &Type::Timestamp, at)?
+                coerce(crate::compile::time::to_millis(value), &Type::Timestamp, at, self.context)?
             }
             _ => return Ok(None),
         };

@@ -2,6 +2,7 @@
 
 use crate::compile::bind::Binder;
 use crate::compile::bind::relation::{Record, Relation, column_of, field_of};
+use crate::compile::context::CompileContext;
 use crate::compile::postgresql::retyped;
 use crate::compile::scope::{PSEUDO_COLUMNS, Scope, TypedExpr};
 use crate::sql::walk::function_name;
@@ -31,6 +32,7 @@ impl Binder<'_> {
         [keys, order]: [Vec<Field>; 2],
         measures: Measures,
     ) -> Result<Relation, Error> {
+        let context = self.context;
         let passed = crate::optimize::expressions::passed_columns(&plan, self.width(input.node));
         let mut columns = Vec::from_iter(passed.iter().map(|&column| self.columns(input.node)[column].clone()));
         columns.extend(measures.types.into_iter().enumerate().map(|(index, it)| (format!("match_{index}"), it)));
@@ -42,11 +44,11 @@ impl Binder<'_> {
             Some(time) if !is_one_row => input.ordered_by_time(node, time),
             _ => Relation::new(node, input.scope, input.scan),
         };
-        (relation.record, relation.lenient_from) = (Record::keyed_by(in_columns(&keys, key_columns)), None);
+        (relation.record, relation.lenient_from) = (Record::keyed_by(in_columns(&keys, key_columns, context)), None);
         if let Some(column) = measures.time {
             self.add_match_time(&mut relation, column)?;
         }
-        let measures = in_columns(&measures.fields, self.append(&mut relation, &measures.fields)?);
+        let measures = in_columns(&measures.fields, self.append(&mut relation, &measures.fields)?, context);
         for ((_, expr), measure) in clause.measures.iter().zip(&measures) {
             let is_processing_time = function_name(expr).is_some_and(|name| name == "MATCH_PROCTIME");
             relation.time.processing.extend(column_of(&measure.expr).filter(|_| is_processing_time));
@@ -57,7 +59,7 @@ impl Binder<'_> {
             false => split_input_columns(&relation.scope, keys.iter().chain(&order)),
         };
         check_names(clause, &measures, before.iter().chain(&after))?;
-        relation.scope = output_scope(&relation, [before, measures, after].concat(), clause);
+        relation.scope = output_scope(&relation, [before, measures, after].concat(), clause, context);
         self.trace(&mut relation);
         Ok(relation)
     }
@@ -78,9 +80,11 @@ impl Binder<'_> {
 }
 
 /// Fields whose values are in these columns.
-fn in_columns(fields: &[Field], columns: Vec<usize>) -> Vec<Field> {
-    let moved =
-        |(field, column): (&Field, usize)| Field { expr: retyped(&field.expr, Expr::Column(column)), ..field.clone() };
+fn in_columns(fields: &[Field], columns: Vec<usize>, context: &CompileContext) -> Vec<Field> {
+    let moved = |(field, column): (&Field, usize)| Field {
+        expr: retyped(&field.expr, Expr::Column(column), context),
+        ..field.clone()
+    };
     fields.iter().zip(columns).map(moved).collect()
 }
 
@@ -111,7 +115,7 @@ fn check_names<'f>(
 }
 
 /// `relation` still has the scope of the input.
-fn output_scope(relation: &Relation, fields: Vec<Field>, clause: &MatchClause) -> Scope {
+fn output_scope(relation: &Relation, fields: Vec<Field>, clause: &MatchClause, context: &CompileContext) -> Scope {
     let pseudo_column = |name: &str| {
         let value = match clause.rows {
             RowsPerMatch::One => {
@@ -126,5 +130,5 @@ fn output_scope(relation: &Relation, fields: Vec<Field>, clause: &MatchClause) -
     };
     let hidden = PSEUDO_COLUMNS.iter().filter_map(|(name, _)| pseudo_column(name)).collect();
     let declared = fields.into_iter().map(|it| (it.name, TypedExpr::new(it.expr, it.data_type))).collect();
-    Scope::of_columns(relation.scope.rules, declared, hidden, relation.time.processing.first().copied())
+    Scope::of_columns(relation.scope.rules, declared, hidden, relation.time.processing.first().copied(), context)
 }

@@ -6,9 +6,11 @@ use super::variables::Variables;
 use crate::compile::aggregate::{aggregate_call, counted_table, is_aggregate};
 use crate::compile::bind::calc::NULL;
 use crate::compile::call::arguments;
+use crate::compile::context::CompileContext;
 use crate::compile::postgresql::retyped;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
+use crate::compile::typer::ConstantResolver;
 use crate::compile::typer::{Resolver, compile_expr, location_of};
 use crate::optimize::expressions::{columns_of, is_trivial};
 use crate::sql::walk::{function_name, operands, row_values};
@@ -49,16 +51,17 @@ pub(super) fn invalid_arguments(name: &str, parameters: &str, at: Location) -> E
 fn navigation_arguments<'e>(
     call: &'e ast::Function,
     name: &str,
-    mut rules: DialectRules,
+    rules: DialectRules,
     at: Location,
+    context: &CompileContext,
 ) -> Result<(&'e ast::Expr, Option<i32>), Error> {
     let is_plain = matches!(&call.args, FunctionArguments::List(list) if list.duplicate_treatment.is_none())
         && (&call.filter, &call.null_treatment, &call.over) == (&None, &None, &None)
         && call.within_group.is_empty();
-    match arguments(call, at)?[..] {
+    match arguments(call, at, context)?[..] {
         [value] if is_plain => Ok((value, None)),
         [value, offset] if is_plain => {
-            let constant = compile_expr(offset, &mut rules).ok();
+            let constant = compile_expr(offset, &mut ConstantResolver(rules, context)).ok();
             let constant = constant.filter(|it| matches!(it.data_type, Type::Integer | Type::BigInt));
             match constant.and_then(|it| i32::try_from(it.expr.eval(&[]).ok()?.as_int()?).ok()) {
                 Some(rows @ 0..) => Ok((value, Some(rows))),
@@ -124,7 +127,7 @@ impl<'a> MatchResolver<'a> {
         self.bind_to_row(&mut expr, &row, is_final);
         if !propagates_null && (self.defined.is_none() || row != Navigation::default()) {
             let exists = self.value(Reference::Exists(row), is_final, Type::Boolean).expr;
-            expr = retyped(&expr, Expr::Case(vec![(exists, expr.clone())], NULL.into()));
+            expr = retyped(&expr, Expr::Case(vec![(exists, expr.clone())], NULL.into()), &self.context());
         }
         Ok(TypedExpr::new(expr, data_type))
     }
@@ -137,7 +140,7 @@ impl<'a> MatchResolver<'a> {
         shift: i32,
         at: Location,
     ) -> Result<TypedExpr, Error> {
-        let (argument, offset) = navigation_arguments(call, name, self.rules(), at)?;
+        let (argument, offset) = navigation_arguments(call, name, self.rules(), at, &self.context())?;
         let offset = offset.map_or(0, i32::unsigned_abs);
         let row = Navigation { variables: Vec::new(), is_first: name == "FIRST", offset, shift };
         self.navigate(argument, row, self.is_final(at)?)
@@ -145,7 +148,7 @@ impl<'a> MatchResolver<'a> {
 
     /// `PREV` and `NEXT`, which count the rows of the key.
     fn physical_navigation(&mut self, call: &ast::Function, name: &str, at: Location) -> Result<TypedExpr, Error> {
-        let (mut argument, offset) = navigation_arguments(call, name, self.rules(), at)?;
+        let (mut argument, offset) = navigation_arguments(call, name, self.rules(), at, &self.context())?;
         let shift = offset.unwrap_or(1) * if matches!(name, "PREV" | "LAG") { -1 } else { 1 };
         if shift > 0 && !self.is_batch {
             let error = Error::unsupported(at, format!("{name} is not supported in a continuous statement"));
@@ -178,7 +181,7 @@ impl<'a> MatchResolver<'a> {
         let (aggregate, finalizer) = aggregate_call(&resolver.scope(), &call, name, at)?;
         let data_type = aggregate.result_type.clone();
         let reference = Reference::Aggregate(resolver.rows.unwrap_or_default(), aggregate.into());
-        finalizer.apply(self.value(reference, self.is_final(at)?, data_type), at)
+        finalizer.apply(self.value(reference, self.is_final(at)?, data_type), at, &self.context())
     }
 
     /// Snowflake's name for the running `COUNT(*)`.
@@ -199,7 +202,7 @@ impl<'a> MatchResolver<'a> {
             return Err(Error::at(at, format!("{name} is not allowed in DEFINE")).expected("it in MEASURES"));
         }
         let parameters = if name == "MATCH_ROWTIME" { "[the first column of ORDER BY]" } else { "" };
-        for argument in arguments(call, at)? {
+        for argument in arguments(call, at, &self.context())? {
             let value = compile_expr(argument, &mut self.argument_resolver())?;
             if parameters.is_empty() || self.time.as_ref().is_some_and(|(time, _)| value.expr != Expr::Column(*time)) {
                 return Err(invalid_arguments(name, parameters, at));
@@ -220,6 +223,10 @@ impl<'a> MatchResolver<'a> {
 impl Resolver for MatchResolver<'_> {
     fn rules(&self) -> DialectRules {
         self.scope.rules
+    }
+
+    fn context(&self) -> CompileContext {
+        self.scope.context.clone()
     }
 
     fn hint(&self, expr: &Expr) -> LogicalType {
@@ -253,7 +260,7 @@ impl Resolver for MatchResolver<'_> {
             "PREV" | "NEXT" | "LAG" | "LEAD" => self.physical_navigation(call, name, at),
             "MATCH_SEQUENCE_NUMBER" => self.sequence_number(call, name, at),
             "CLASSIFIER" => self.resolve_name(&ast::Expr::Function(call.clone())),
-            "MATCH_NUMBER" if arguments(call, at)?.is_empty() => {
+            "MATCH_NUMBER" if arguments(call, at, &self.context())?.is_empty() => {
                 Ok(self.value(Reference::MatchNumber, false, Type::BigInt))
             }
             "MATCH_NUMBER" => Err(invalid_arguments(name, "", at)),

@@ -30,7 +30,7 @@ impl Binder<'_> {
                 return Err(error.expected("its result as a column of the input, from a lookup join"));
             }
             self.trace(input);
-            let mut scope = Scope::empty(input.scope.rules);
+            let mut scope = Scope::empty(input.scope.rules, self.context);
             let mut resolver = ArgumentResolver::new(&input.scope, self.width(input.node), variables);
             for operand in operands(expr) {
                 if contains(operand, |it| function_name(it).is_some_and(|name| reads_match(&name))) {

@@ -20,7 +20,7 @@ impl Binder<'_> {
         mut subquery: Subquery,
     ) -> Result<TypedExpr, Error> {
         let fields = subquery.selection.fields.selected();
-        postgresql::note_widened(&fields[0].expr, "in an array");
+        postgresql::note_widened(&fields[0].expr, "in an array", self.context);
         let column = self.append(&mut subquery.selection.relation, &fields)?[0];
         let rows = self.subquery_rows(outer, &subquery, false)?;
         let typed = |column: usize| TypedExpr::new(Expr::Column(column), self.columns(rows.node)[column].1.clone());

@@ -74,7 +74,7 @@ impl Binder<'_> {
                 [&RowResolver(&input.scope), &RowResolver(&relation.scope)],
                 at,
             )?;
-            equal.add_equality(operands.map(|it| (None, it)), false, input.scope.rules, at)?;
+            equal.add_equality(operands.map(|it| (None, it)), false, input.scope.rules, at, self.context)?;
         }
         if !test.is_negated {
             correlation.equalities.append(&mut equal.equalities);
@@ -186,7 +186,7 @@ impl Binder<'_> {
             let mut columns: Vec<Field> =
                 columns.map(|(_, (name, typed))| field_of(name.clone(), typed.clone())).collect();
             let keys = columns.split_off(columns.len() - added_count);
-            correlation.move_right_operands(keys, scope.rules, query.at)?;
+            correlation.move_right_operands(keys, scope.rules, query.at, self.context)?;
             Ok(Subquery { relation, columns, correlation, empty_result })
         })
     }

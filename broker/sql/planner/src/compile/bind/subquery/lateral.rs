@@ -83,11 +83,10 @@ impl Binder<'_> {
         let mut fields = subquery.selection.fields.selected();
         fields.iter_mut().for_each(|it| replace_outer(&mut it.expr, subquery.correlation.level, &|column| column));
         let columns = self.append(&mut left, &fields)?.into_iter().map(Expr::Column);
-        let named = fields
-            .into_iter()
-            .zip(columns)
-            .map(|(it, column)| (it.name, TypedExpr::new(postgresql::retyped(&it.expr, column), it.data_type)));
-        let scope = Scope::of_columns(left.scope.rules, named.collect(), Vec::new(), None);
+        let named = fields.into_iter().zip(columns).map(|(it, column)| {
+            (it.name, TypedExpr::new(postgresql::retyped(&it.expr, column, self.context), it.data_type))
+        });
+        let scope = Scope::of_columns(left.scope.rules, named.collect(), Vec::new(), None, self.context);
         left.scope = Scope::joined(left.scope, self.name_table(scope, &join.table, None, cx)?, Vec::new());
         Ok(left)
     }

@@ -122,7 +122,7 @@ impl Binder<'_> {
         for (value, column) in operands {
             let sides =
                 [value.expr, Expr::Column(column)].map(|it| (None, TypedExpr::new(it, value.data_type.clone())));
-            condition.add_equality(sides, false, outer.relation.scope.rules, query.at)?;
+            condition.add_equality(sides, false, outer.relation.scope.rules, query.at, self.context)?;
         }
         self.join_outer(
             &mut outer,

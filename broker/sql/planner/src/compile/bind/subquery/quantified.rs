@@ -59,7 +59,8 @@ impl Binder<'_> {
             let rows = [&outer.scope, &subquery.selection.relation.scope].map(RowResolver);
             let operands =
                 crate::compile::postgresql::align_across(operands, [&rows[0], &rows[1]], location_of(value))?;
-            let ([left, right], data_type) = compared_with_type(operands, outer.scope.rules, location_of(value))?;
+            let ([left, right], data_type) =
+                compared_with_type(operands, outer.scope.rules, location_of(value), self.context)?;
             lefts.push(Field { name: name.clone(), data_type: data_type.clone(), expr: left });
             rights.push(Field { name, data_type, expr: right });
         }

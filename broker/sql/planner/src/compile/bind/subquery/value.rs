@@ -81,7 +81,7 @@ impl Binder<'_> {
                         &RowResolver(&outer.relation.scope),
                         location_of(value),
                     )?;
-                    pairs.push(compared(operands, outer.relation.scope.rules, location_of(value))?);
+                    pairs.push(compared(operands, outer.relation.scope.rules, location_of(value), self.context)?);
                 }
                 compare_rows(comparison, pairs)
             }
@@ -108,7 +108,7 @@ impl Binder<'_> {
         kind: JoinKind,
         condition: Condition,
     ) -> Result<usize, Error> {
-        let right = Relation::new(node, Scope::empty(outer.relation.scope.rules), outer.scan);
+        let right = Relation::new(node, Scope::empty(outer.relation.scope.rules, self.context), outer.scan);
         let (joined, first_right) = self.join_subquery(outer.relation.clone(), right, kind, condition, outer.cx)?;
         *outer.relation = joined;
         Ok(first_right)
@@ -166,7 +166,11 @@ impl Binder<'_> {
             substitute(&mut expr, &row);
             replace_outer(&mut expr, subquery.correlation.level, &|column| column);
             if let Some(has_row) = &has_row {
-                expr = postgresql::retyped(&expr, Expr::Case(vec![(has_row.clone(), expr.clone())], NULL.into()));
+                expr = postgresql::retyped(
+                    &expr,
+                    Expr::Case(vec![(has_row.clone(), expr.clone())], NULL.into()),
+                    self.context,
+                );
             }
             TypedExpr::new(expr, field.data_type)
         };

@@ -8,6 +8,7 @@ pub use self::differences::differences;
 
 use self::ignored::{ignored_harmlessly, ignored_wrongly};
 use super::query::{self, PlannedQuery};
+use crate::compile::context::CompileContext;
 use crate::compile::edition::RULES_SETTING;
 use crate::compile::grouped::has_too_many_windows;
 use crate::compile::query::flatten;
@@ -84,7 +85,7 @@ fn plan_view(view: &View) -> Option<PlannedQuery> {
     catalog.aliases = view.session.aliases();
     view.inputs.iter().for_each(|input| catalog.put(input.clone()));
     let query = flatten(&view.query).ok().filter(|_| view.columns.is_empty())?;
-    query::plan(&query, &catalog, &with_version_2(&view.session)).ok()
+    query::plan(&query, &catalog, &with_version_2(&view.session), &CompileContext::default()).ok()
 }
 
 fn with_version_2(session: &Session) -> Session {
