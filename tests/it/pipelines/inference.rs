@@ -487,3 +487,29 @@ async fn repeated_statements_see_each_change_of_a_topic() {
     assert_eq!(describe(&mut fixture.sql, "events").await.0, "b BOOLEAN");
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outlier_neither_falsifies_a_computation_nor_fails_a_query_of_text() {
+    if skip_unless_leat("an_outlier_neither_falsifies_a_computation_nor_fails_a_query_of_text") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let mut values = vec![r#"{"at":"2024-05-06 12:00:00","n":2}"#; 20];
+    values.push(r#"{"at":"never","n":"n/a"}"#);
+    fixture.fill("odd", &values).await;
+    let sql = &mut fixture.sql;
+    for (query, expected) in [
+        ("SELECT * FROM odd WHERE n LIKE 'n%'", json!([["never", "n/a"]])),
+        ("SELECT SUM(TRY_CAST(n AS INT)) FROM odd", json!([[40]])),
+        ("SELECT COUNT(*) FROM odd WHERE at <> 'never' AND at > '2024-05-06 11:00:00'", json!([[20]])),
+    ] {
+        let (rows, notices) = run(sql, query).await;
+        assert_eq!(rows, expected, "{query}");
+        assert!(notices.contains("another type than the rest"), "{query}: {notices}");
+    }
+    let computation = "SELECT SUM(n) FROM odd WHERE at > '2024-05-06T11:00:00Z'";
+    let error = error_of(sql, computation).await;
+    assert!(error.contains("offset 20"), "{error}");
+    assert_eq!(run(sql, &format!("SET 'on.error' = 'skip'; {computation}")).await.0, json!([[40]]));
+    fixture.stop();
+}

@@ -1,5 +1,5 @@
 //! Infers the types of keys and values from a sample. The readers accept every sampled value of a
-//! column as the type that is inferred for it, without losing digits, except for rare outliers.
+//! column as the type that is inferred for it, without losing digits, except for forgotten outliers.
 
 mod declared;
 mod shape;
@@ -156,12 +156,17 @@ impl ValueProfile {
         Some(declarable(common_type(declared, &other.map_or(LogicalType::Null, Shape::logical_type)), 0))
     }
 
-    /// A declared type that holds all values but outliers.
+    /// A declared type that holds all values.
     fn widened_type(&self, name: &str) -> Option<&LogicalType> {
-        match self.misfit_counts.get(name).zip(self.fields.get(name)) {
-            Some((&count, shape)) if !shape.are_outliers(count) => Some(&LogicalType::String),
-            _ => self.declared.get(name),
-        }
+        if self.misfit_counts.contains_key(name) { Some(&LogicalType::String) } else { self.declared.get(name) }
+    }
+
+    /// Calls `forgets` for each field that is a string only because of a few values. If that returns
+    /// true, the field gets the type of the others.
+    pub fn forget_outliers(&mut self, mut forgets: impl FnMut(&str) -> bool) {
+        let are_few = |name: &str, count| self.fields.get(name).is_some_and(|shape| shape.are_outliers(count));
+        self.misfit_counts.retain(|name, count| !(are_few(name, *count) && forgets(name)));
+        self.fields.forget_outliers(&mut |name| !self.declared.contains_key(name) && forgets(name));
     }
 
     /// The columns whose records may not all be in one form, each with a type that only some declare.
@@ -191,9 +196,7 @@ impl ValueProfile {
         if self.value_count == 0 {
             ValueSchema::Empty
         } else if is_enough(self.object_count) && self.fields.len() > 0 {
-            let mut fields = self.fields.clone();
-            fields.forget_outliers();
-            ValueSchema::Objects(fields.types())
+            ValueSchema::Objects(self.fields.types())
         } else if is_enough(self.text_count) {
             ValueSchema::Text
         } else {

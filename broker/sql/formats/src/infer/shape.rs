@@ -119,15 +119,18 @@ impl Shape {
         count <= (self.value_count / 100).max(u32::from(self.value_count >= 10))
     }
 
-    fn forget_outliers(&mut self) {
+    fn forget_outliers(&mut self, name: &str, forgets: &mut dyn FnMut(&str) -> bool) {
         let is_dominant = |&count: &u32| count > 0 && self.are_outliers(self.value_count - count);
         if let Some(family) = self.family_counts.iter().position(is_dominant) {
-            self.kinds &= FAMILIES[family] | self.declared_kinds;
+            let usual = self.kinds & (FAMILIES[family] | self.declared_kinds);
+            if usual != self.kinds && forgets(name) {
+                self.kinds = usual;
+            }
         }
         if let Some(element) = &mut self.element {
-            element.forget_outliers();
+            element.forget_outliers(name, forgets);
         }
-        self.fields.forget_outliers();
+        self.fields.forget_outliers(forgets);
     }
 
     fn observe_elements(&mut self, json: &str, depth: usize) -> Option<()> {
@@ -283,9 +286,9 @@ impl Fields {
         }
     }
 
-    /// Keeps, at all depths, only the kinds that nearly all values have, if there are such.
-    pub(super) fn forget_outliers(&mut self) {
-        self.shapes.iter_mut().for_each(|(_, shape)| shape.forget_outliers());
+    /// Keeps, at all depths, only the kinds that nearly all values have, in the fields that `forgets` selects.
+    pub(super) fn forget_outliers(&mut self, forgets: &mut dyn FnMut(&str) -> bool) {
+        self.shapes.iter_mut().for_each(|(name, shape)| shape.forget_outliers(name, forgets));
     }
 
     /// Most objects have their members in the same order, so `position` usually saves the lookup.

@@ -56,6 +56,7 @@ pub mod system;
 mod temporal;
 mod time;
 mod to_sql;
+mod typed_names;
 mod typer;
 mod user_function;
 mod view;
@@ -95,6 +96,7 @@ pub use session::{
 };
 pub use statement::compile;
 pub use system::{ClientInfo, CursorInfo, ParameterChange, StatementInfo};
+pub use typed_names::typed_names;
 pub use user_function::{FUNCTION_PREFIX, FunctionAction, UserFunction, UserFunctions};
 pub use view::View;
 

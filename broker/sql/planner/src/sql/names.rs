@@ -43,6 +43,13 @@ impl Query {
         collector.exprs
     }
 
+    /// The columns that its windows name as their time, at any depth.
+    pub(crate) fn time_columns(&self) -> Vec<&Identifier> {
+        let mut collector = NameCollector::default();
+        collector.query(self);
+        collector.time_columns
+    }
+
     /// Like [`StatementKind::source_names`], for a query.
     pub(crate) fn source_names(&self) -> Vec<&Identifier> {
         let mut collector = NameCollector::default();
@@ -55,6 +62,7 @@ impl Query {
 struct NameCollector<'a> {
     names: Vec<&'a Identifier>,
     exprs: Vec<&'a Expr>,
+    time_columns: Vec<&'a Identifier>,
     /// The common tables that are in scope.
     common_tables: Vec<&'a Identifier>,
 }
@@ -73,6 +81,7 @@ impl<'a> NameCollector<'a> {
         if let GroupByExpr::Expressions(keys, _) = &select.group_by {
             self.exprs.extend(keys);
         }
+        self.time_columns.extend(query.window.iter().flat_map(|window| &window.descriptor));
         let outer_count = self.common_tables.len();
         for table in &query.with {
             self.common_tables.extend(table.is_recursive.then_some(&table.name));
@@ -98,7 +107,10 @@ impl<'a> NameCollector<'a> {
                 if name.schema.is_none() && self.common_tables.iter().any(|common| name.matches(&common.text)) => {}
             TableKind::Named(name, _) => self.names.push(name),
             TableKind::Subquery(subquery) | TableKind::Lateral(subquery) => self.operand(subquery, query),
-            TableKind::Window(input, _) => self.table(input, query),
+            TableKind::Window(input, window) => {
+                self.time_columns.extend(&window.descriptor);
+                self.table(input, query);
+            }
             TableKind::MatchRecognize(input, clause) => {
                 self.exprs.extend(clause.expressions());
                 self.table(input, query);

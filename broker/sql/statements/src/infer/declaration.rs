@@ -188,7 +188,10 @@ pub(crate) async fn add_columns(
     let compiled = settings::compile(cx.server(), catalog, &timeless, cx.settings, false)?;
     let Action::Define { definition: source, already_exists: false, .. } = compiled.action else { return Ok(None) };
     let (name, topic) = (&source.name, &source.topic);
-    let inferred = if cx.can_infer() { Usage::Declaration.schema_of(cx, topic).await? } else { None };
+    let mut inferred = if cx.can_infer() { Usage::Declaration.schema_of(cx, topic).await? } else { None };
+    if let Some(InferredSchema { schema, notices }) = &mut inferred {
+        notices.extend(super::outliers::settle(schema, topic, statement));
+    }
     let reason = match inferred.filter(|inferred| inferred.schema.values != ValueSchema::Empty) {
         None if !cx.can_infer() => "inferring them needs rules version 3".to_owned(),
         None => match cx.authorizer.missing_read_permission(topic) {

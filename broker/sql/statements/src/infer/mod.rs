@@ -12,6 +12,7 @@ mod debezium;
 mod declaration;
 mod hidden_topics;
 mod names;
+mod outliers;
 mod registered;
 mod sample;
 pub(super) mod stored_streams;

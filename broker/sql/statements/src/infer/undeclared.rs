@@ -49,11 +49,11 @@ impl UndeclaredTopics {
     ) -> Result<UndeclaredTopics, ScriptError> {
         let mut streams = Vec::new();
         for topic in undeclared_topics(cx, catalog, statement)? {
-            streams.extend(InferredStream::new(cx, &topic, &Usage::of(statement)).await?);
+            streams.extend(InferredStream::new(cx, &topic, &Usage::of(statement), Some(statement)).await?);
         }
         for stored in stored_streams::to_infer_again(cx, catalog, statement) {
             // The stored columns are better than none.
-            let stream = match InferredStream::new(cx, &stored.topic, &Usage::of(statement)).await {
+            let stream = match InferredStream::new(cx, &stored.topic, &Usage::of(statement), Some(statement)).await {
                 Err(ScriptError::Failed(_)) => None,
                 stream => stream?.filter(|stream| stream.origin().is_some()),
             };
@@ -64,7 +64,9 @@ impl UndeclaredTopics {
         }
         if streams.iter().any(|stream| !stream.extent.is_whole) && names_unknown_column(cx, catalog, statement) {
             for stream in streams.iter_mut().filter(|stream| !stream.extent.is_whole) {
-                if let Some(scanned) = InferredStream::new(cx, &stream.definition.topic, &Usage::UnknownColumn).await? {
+                if let Some(scanned) =
+                    InferredStream::new(cx, &stream.definition.topic, &Usage::UnknownColumn, Some(statement)).await?
+                {
                     *stream = scanned.named_like(&stream.definition);
                     Arc::make_mut(catalog).definitions.put(stream.definition.clone());
                 }
@@ -151,8 +153,15 @@ impl InferredStream {
     }
 
     /// `None` if the topic has been deleted meanwhile.
-    async fn new(cx: Context<'_>, topic: &str, usage: &Usage) -> Result<Option<InferredStream>, ScriptError> {
-        let Some(InferredSchema { schema, mut notices }) = usage.schema_of(cx, topic).await? else { return Ok(None) };
+    async fn new(
+        cx: Context<'_>,
+        topic: &str,
+        usage: &Usage,
+        reader: Option<&Statement>,
+    ) -> Result<Option<InferredStream>, ScriptError> {
+        let Some(InferredSchema { mut schema, mut notices }) = usage.schema_of(cx, topic).await? else {
+            return Ok(None);
+        };
         if !matches!(schema.values, ValueSchema::Objects(_))
             && let Some((statement, types)) = registered::declare(cx, topic, &schema).await?
         {
@@ -161,6 +170,7 @@ impl InferredStream {
             notices.extend(types.notice(topic));
             return Ok(Some(InferredStream { text: statement.text, definition, extent, notices }));
         }
+        notices.extend(reader.and_then(|reader| super::outliers::settle(&mut schema, topic, reader)));
         let name = sql::quote_identifier(topic);
         let bare =
             declaration::parse(&format!("CREATE STREAM {name} WITH (kafka_topic='{topic}', dialect='standard')"))?;
@@ -252,7 +262,7 @@ impl InferredStream {
 
 /// The stream that a sample of a topic gives; `None` if its records have no columns.
 pub(crate) async fn definition_of(cx: Context<'_>, topic: &str) -> Result<Option<Definition>, ScriptError> {
-    match InferredStream::new(cx, topic, &Usage::Query { text: String::new(), has_wildcard: false }).await {
+    match InferredStream::new(cx, topic, &Usage::Query { text: String::new(), has_wildcard: false }, None).await {
         Err(ScriptError::Failed(failure)) if matches!(failure.kind(), ErrorKind::Invalid | ErrorKind::Denied) => {
             Ok(None)
         }
