@@ -403,11 +403,20 @@ async fn large_plans_stay_within_memory() {
     assert!(cluster.peak_anonymous_bytes(1) < MEMORY_BYTES / 2);
 
     let list = Vec::from_iter((100_000..110_000).map(|it| it.to_string())).join(", ");
+    sql.execute("CREATE VIEW small AS SELECT k FROM s;").await.expect("a view");
     let views = (0..10).map(|it| format!("CREATE VIEW v{it} AS SELECT k FROM s WHERE k IN ({list});"));
     for view in views {
         if let Err(error) = sql.execute(&view).await {
             assert!(error.to_string().contains("the stored statements take"), "{error}");
-            sql.execute(&format!("DROP VIEW v0; {view}")).await.expect("freed memory");
+            for growth in [
+                "CREATE OR REPLACE VIEW small AS SELECT k FROM s WHERE k > 0;",
+                "CREATE OR REPLACE STREAM p AS SELECT 1 AS n FROM s;",
+                "CREATE FUNCTION twice(x INT) RETURNS INT RETURN 2 * x;",
+            ] {
+                let error = sql.execute(growth).await.expect_err(growth);
+                assert!(error.to_string().contains("the stored statements take"), "{error}");
+            }
+            sql.execute(&format!("CREATE OR REPLACE VIEW v0 AS SELECT k FROM s; {view}")).await.expect("freed memory");
             return assert_within_memory(&cluster);
         }
     }

@@ -32,7 +32,8 @@ pub use self::lineage::{Lineage, cycles, feeds};
 pub use self::stages::StageTasks;
 pub use self::statement::{Denial, authorize_change, authorize_statement, protect_internal_topics};
 pub use self::stored::{
-    TYPE_PREFIX, function_statement_name, migration, recompile, redact_statements, type_statement_name, types_of,
+    FUNCTION_NAME_PREFIX, TYPE_PREFIX, function_statement_name, migration, recompile, redact_statements,
+    type_statement_name, types_of,
 };
 use leat_authorizer::{authorize, can_alter_acls};
 

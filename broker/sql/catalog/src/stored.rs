@@ -13,7 +13,7 @@ use leat_planner::{optimize, sql};
 
 use super::CatalogError;
 
-pub(crate) const FUNCTION_NAME_PREFIX: &str = "function ";
+pub const FUNCTION_NAME_PREFIX: &str = "function ";
 pub(crate) const TYPE_NAME_PREFIX: &str = "type ";
 
 /// The name under which a `CREATE TYPE` statement is stored, so that it does not conflict with a table.

@@ -417,7 +417,7 @@ async fn execute_statements(
         out.send_notices(Vec::from_iter(connectors::statement_notice(pipelines, &catalog, &action))).await?;
         out.parameter_changes
             .replace(catalog.definitions.system().map(|it| it.parameter_changes()).unwrap_or_default());
-        script_memory::check_stored(pipelines, &action)?;
+        script_memory::check_stored(pipelines, &action, &statement.text, &statement_settings)?;
         topics::check_mutation_quota(server, &out.meter, &action)?;
         if boxed(undeclared.describe(&action, out)).await? {
             continue;

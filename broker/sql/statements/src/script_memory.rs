@@ -1,10 +1,12 @@
 //! Reserves the memory for parsing and compiling a script, which can be hundreds of times its size,
 //! and limits that of the statements that it stores.
 
-use leat_metadata::ErrorKind;
-use leat_planner::compile::Action;
+use leat_config::Overrides;
+use leat_metadata::{ErrorKind, Image};
+use leat_planner::compile::{Action, FunctionAction};
+use leat_sql_catalog::function_statement_name;
 use leat_sql_runtime::Pipelines;
-use leat_sql_runtime::account::Reservation;
+use leat_sql_runtime::account::{Reservation, source_bytes};
 
 use crate::Failure;
 
@@ -23,26 +25,40 @@ pub(super) async fn reserve(pipelines: &Pipelines, text: &str) -> Result<Reserva
         .map_err(|reason| Failure::new(ErrorKind::Exhausted, format!("the script is too large: {reason}, or split it")))
 }
 
-/// Refuses a further statement once the stored ones fill their memory. A replacement may be the remedy.
-pub(super) fn check_stored(pipelines: &Pipelines, action: &Action) -> Result<(), Failure> {
-    let is_new = matches!(
-        action,
-        Action::Define { already_exists: false, replaces: false, .. }
-            | Action::DefineView { already_exists: false, replaces: false, .. }
-            | Action::Create { already_exists: false, replaces: false, .. }
-            | Action::Insert { .. }
-    );
+/// Once the stored statements fill their memory, refuses a statement that would add to them.
+pub(super) fn check_stored(
+    pipelines: &Pipelines,
+    action: &Action,
+    text: &str,
+    settings: &Overrides,
+) -> Result<(), Failure> {
     let (bytes, limit) = (pipelines.memory.plan_bytes(), pipelines.memory.limit_bytes());
-    if !is_new || bytes < limit {
+    if bytes < limit || !adds_memory(&pipelines.server.image(), action, text, settings) {
         return Ok(());
     }
     let message = format!(
-        "the stored statements take about {} MiB on every broker, and the limit is {} MiB: drop large pipelines or \
-         views, or raise leat.memory.bytes",
+        "the stored statements take about {} MiB on every broker, and the limit is {} MiB: drop large pipelines, \
+         views or functions, or raise leat.memory.bytes",
         bytes >> 20,
         limit >> 20
     );
     Err(Failure::new(ErrorKind::Exhausted, message))
+}
+
+fn adds_memory(image: &Image, action: &Action, text: &str, settings: &Overrides) -> bool {
+    let (name, settings) = match action {
+        Action::Define { definition, already_exists: false, .. }
+        | Action::DefineView { definition, already_exists: false, .. } => (definition.name.clone(), settings),
+        Action::Function(FunctionAction::Create { function, .. }) => {
+            (function_statement_name(function), function.settings())
+        }
+        // A replaced pipeline keeps its earlier generations.
+        Action::Create { already_exists, .. } | Action::DefineType { already_exists, .. } => return !already_exists,
+        _ => return matches!(action, Action::Insert { .. }),
+    };
+    image
+        .statement(&name)
+        .is_none_or(|old| source_bytes(&name, text, settings) > source_bytes(&name, &old.text, &old.settings))
 }
 
 pub(super) fn estimate_bytes(text: &[u8]) -> u64 {

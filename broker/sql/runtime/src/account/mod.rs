@@ -25,6 +25,7 @@ use leat_values::guard::{self, Interruption};
 use tokio::sync::Notify;
 
 pub use self::kernel::set_cgroup;
+pub use self::plans::source_bytes;
 pub use self::pool::MemoryPool;
 pub use self::process::{machine_bytes, set_allocator_purge};
 pub use self::reservation::Reservation;
