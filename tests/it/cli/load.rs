@@ -86,15 +86,18 @@ fn sql_counts_the_loaded_rows_by_day() {
     let run = |args: &[&str]| leat(&[args, &["-b", &broker.bootstrap]].concat());
     let visits =
         load.file("visits.csv", "at,page\n1/16/2013 1:05 PM,/home\n1/15/2013 9:00 AM,/docs\n1/15/2013 8:00 AM,/\n");
-    run(&["load", "visits", &visits]).ok();
+    assert_mentions(&run(&["load", "visits", &visits]).failed(0), &["they are in UTC", "--local-times"]);
+    run(&["load", "local_visits", &visits, "--local-times"]).ok();
     // The comment would swallow the query if a carriage return did not end its line.
     let query =
         "-- by day\rSELECT CAST(at AS DATE) AS d, COUNT(*) AS n FROM visits GROUP BY CAST(at AS DATE) ORDER BY d;\r";
     let counts = run(&["sql", "-o", "csv", "--file", &load.file("query.sql", query)]).ok();
     assert_eq!(counts, "d,n\n2013-01-15,2\n2013-01-16,1\n");
     let in_new_york = "SET 'dialect' = 'postgresql'; SET 'postgresql.timezone' = 'America/New_York';
-                       SELECT EXTRACT(HOUR FROM MIN(at))::int AS h FROM visits";
-    assert_eq!(run(&["sql", "-o", "csv", "-e", in_new_york]).ok(), "h\n8\n");
+                       SELECT EXTRACT(HOUR FROM MIN(at))::int AS h FROM";
+    for (topic, hour) in [("visits", "h\n3\n"), ("local_visits", "h\n8\n")] {
+        assert_eq!(run(&["sql", "-o", "csv", "-e", &format!("{in_new_york} {topic}")]).ok(), hour);
+    }
 }
 
 #[test]

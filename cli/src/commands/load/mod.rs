@@ -155,6 +155,10 @@ pub(crate) struct Args {
     #[arg(long, value_name = "ZONE", value_parser = time::zone, allow_hyphen_values = true)]
     time_zone: Option<TimeZone>,
 
+    /// Declare times without a zone as WITHOUT TIME ZONE, so that every client sees them as written
+    #[arg(long, conflicts_with = "time_zone")]
+    local_times: bool,
+
     /// Write a summary as one JSON object
     #[arg(long)]
     json: bool,
@@ -263,6 +267,7 @@ impl Args {
             orient: self.orient,
             sheet: self.sheet.clone(),
             fills_merged: self.fill_merged,
+            has_local_times: self.local_times,
             decimal: self.decimal,
             all_strings: self.strings,
             nulls: self.null.clone(),

@@ -79,6 +79,8 @@ pub(crate) struct TableOptions {
     pub reads_single_rows: bool,
     /// Parquet is loaded as by release 0.3.0: its types are guessed, and some values have other forms.
     pub keeps_released_forms: bool,
+    /// A column whose times all lack an offset has no time zone.
+    pub has_local_times: bool,
     /// The decimal mark, `.` or `,`.
     pub decimal: Option<char>,
     /// Every cell of a CSV file is a string.

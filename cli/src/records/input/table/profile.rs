@@ -115,6 +115,8 @@ pub(super) struct TimeDetails {
     pub(super) has_micros: bool,
     /// Whether a time has an offset, or gets one from `--time-zone`.
     pub(super) has_instants: bool,
+    /// Whether the column is declared `WITHOUT TIME ZONE`.
+    pub(super) is_local: bool,
     pub(super) first_nanos: Option<Example>,
 }
 

@@ -83,6 +83,14 @@ impl Column {
             self.data_type = self.pick_type(locale, options, messages);
             let is_timestamp = matches!(self.data_type, Type::Timestamp { .. });
             let kept = self.file_type.take().filter(|known| is_timestamp && known.data_type().is_timestamp());
+            if is_timestamp && kept.is_none() && !self.profile.times.has_instants {
+                self.profile.times.is_local = options.has_local_times;
+                if !options.has_local_times {
+                    let text = "the times have no offset, so they are in UTC, and PostgreSQL clients shift them to their \
+                                zone: `leat load --local-times` keeps them as written";
+                    messages.notes.add("no offset", &self.path, text.to_owned());
+                }
+            }
             self.file_type = kept.map(|known| common_type(&known, &self.detected_type_beside(&known)));
             return;
         }
@@ -122,11 +130,11 @@ impl Column {
             Type::Double { .. } => LogicalType::Double,
             Type::Decimal { digits, .. } => digits.logical_type(),
             Type::Date { .. } => LogicalType::Date,
-            Type::Timestamp { .. } => match (self.profile.times.has_instants, self.profile.times.has_micros) {
-                (true, true) => LogicalType::TimestampMicros,
-                (true, false) => LogicalType::Timestamp,
-                (false, true) => LogicalType::LocalTimestampMicros,
-                (false, false) => LogicalType::LocalTimestamp,
+            Type::Timestamp { .. } => match (self.profile.times.is_local, self.profile.times.has_micros) {
+                (false, true) => LogicalType::TimestampMicros,
+                (false, false) => LogicalType::Timestamp,
+                (true, true) => LogicalType::LocalTimestampMicros,
+                (true, false) => LogicalType::LocalTimestamp,
             },
             Type::Time => LogicalType::Time,
             Type::Interval => LogicalType::Interval,
