@@ -49,6 +49,10 @@ impl Binder<'_> {
         bind: impl FnOnce(&mut Self, &Query, Context<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         check_query(query)?;
+        // Some calls become operators without being compiled as expressions.
+        for call in find_all(super::expressions(query), |it| matches!(it, ast::Expr::Function(_))) {
+            crate::compile::call::check_edition(call, self.session.corrections())?;
+        }
         check_position(query, cx)?;
         query
             .extended_form
