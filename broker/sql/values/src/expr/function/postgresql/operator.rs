@@ -17,7 +17,7 @@ use crate::value::{Type, Value};
 /// [`FIXED_SCALE`] rounds a number only if this many significant digits remain.
 const RETAINED_DIGITS_MIN: i64 = 12;
 
-pub(super) static OPERATORS: &[Function] = &[
+pub(crate) static OPERATORS: &[Function] = &[
     operator(&["+"], &[Number; 2], First, |v| arg(v, 0).plus(&arg(v, 1)).into_value()),
     operator(&["-"], &[Number; 2], First, |v| arg(v, 0).minus(&arg(v, 1)).into_value()),
     operator(&["-"], &[Number], First, |v| arg(v, 0).negated().into_value()),
