@@ -186,8 +186,8 @@ pub fn audit_entry(action: &Action) -> Option<(&'static str, Vec<&str>)> {
         Action::DefineView { definition, already_exists: false, .. } => {
             ("CREATE VIEW", [definition.name.as_str()].into_iter().chain(view_topics(definition)).collect())
         }
-        Action::Create { definition, plan, upstream_join, already_exists: false, .. } => {
-            let inputs = upstream_join.iter().flat_map(|upstream_join| upstream_join.0.sources()).chain(plan.sources());
+        Action::Create { definition, plan, already_exists: false, .. } => {
+            let inputs = action.sources().into_iter();
             let names = [definition.name.as_str(), &plan.output().topic].into_iter();
             ("CREATE AS SELECT", names.chain(sources(inputs)).collect())
         }

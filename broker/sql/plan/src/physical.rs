@@ -1,9 +1,12 @@
-//! The plan of a pipeline, in either of its two forms.
+//! The plan of a pipeline, in either of its two forms. Outside the linear engine and its planner, code
+//! uses these methods, and never looks into a linear plan.
 
 use std::sync::Arc;
 
-use super::{Body, Output, Plan, Source, Window};
-use crate::graph::{Graph, Layout};
+use leat_values::value::Type;
+
+use super::{Body, Field, Output, Placement, Plan, Source, Window};
+use crate::graph::{Graph, Layout, NodeKind, Phase, SinkField, SinkKey, StageKind};
 
 const GRAPH_INVARIANT: &str = "the graph of a pipeline has a scan and ends in a sink";
 
@@ -41,6 +44,17 @@ impl PhysicalPlan {
     pub fn sources(&self) -> impl Iterator<Item = &Source> {
         let linear = self.linear().into_iter().flat_map(|plan| plan.sources());
         linear.chain(self.graph().into_iter().flat_map(|graph| graph.sources()))
+    }
+
+    /// Copies the plan if it is shared.
+    pub fn sources_mut(&mut self) -> Vec<&mut Source> {
+        match self {
+            PhysicalPlan::Linear(plan) => match Arc::make_mut(plan) {
+                Plan { source, body: Body::Join(join), .. } => vec![source, &mut join.table],
+                Plan { source, .. } => vec![source],
+            },
+            PhysicalPlan::Graph(graph) => Arc::make_mut(graph).sources_mut().collect(),
+        }
     }
 
     /// The first source.
@@ -95,4 +109,104 @@ impl PhysicalPlan {
             PhysicalPlan::Graph(graph) => graph.has_late_output(),
         }
     }
+
+    /// Whether the watermark of the results is the minimum over all partitions that write them.
+    pub fn forwards_watermark(&self) -> bool {
+        match self {
+            PhysicalPlan::Linear(plan) => {
+                plan.output.placement != Placement::Legacy && plan.body.output_watermark(0).is_some()
+            }
+            PhysicalPlan::Graph(graph) => graph.sink().is_some_and(|sink| sink.forwards_watermark),
+        }
+    }
+
+    /// Whether a stage reads a source whose watermark the results wait for.
+    pub fn is_timed(&self, stage: usize) -> bool {
+        match self {
+            PhysicalPlan::Linear(_) if stage > 0 => false,
+            PhysicalPlan::Linear(plan) => match &plan.body {
+                Body::Join(join) => join.watermark_delay_ms().is_some(),
+                body => body.output_watermark(0).is_some(),
+            },
+            PhysicalPlan::Graph(graph) => {
+                matches!(graph.stages.get(stage), Some(StageKind::Source(scan)) if graph.is_watermark_awaited(*scan))
+            }
+        }
+    }
+
+    /// The window and grace period of a plan in which nothing else delays the watermark.
+    pub fn only_window(&self) -> Option<(&Window, i64)> {
+        match self {
+            PhysicalPlan::Linear(plan) => match &plan.body {
+                Body::Aggregate(aggregate) => Some((&aggregate.window, aggregate.grace_ms)),
+                _ => None,
+            },
+            PhysicalPlan::Graph(graph) => only_graph_window(graph),
+        }
+    }
+
+    /// The last window that the plan assigns.
+    pub fn last_window(&self) -> Option<&Window> {
+        match self {
+            PhysicalPlan::Linear(_) => self.only_window().map(|(window, _)| window),
+            PhysicalPlan::Graph(graph) => last_graph_window(graph),
+        }
+    }
+
+    /// Whether a replacement for the same engine has other conditions or expressions.
+    pub fn computes_differently(&self, new: &PhysicalPlan) -> bool {
+        match (self, new) {
+            (PhysicalPlan::Linear(old), PhysicalPlan::Linear(new)) => old.filter != new.filter || old.body != new.body,
+            (PhysicalPlan::Graph(old), PhysicalPlan::Graph(new)) => computations(old).ne(computations(new)),
+            _ => false,
+        }
+    }
+
+    /// The fields of the keys and of the values that the plan writes.
+    pub fn written_fields(&self) -> [Vec<(String, Type)>; 2] {
+        let graph = match self {
+            PhysicalPlan::Graph(graph) => graph,
+            PhysicalPlan::Linear(plan) => {
+                let typed =
+                    |fields: &[Field]| fields.iter().map(|it| (it.name.clone(), it.data_type.clone())).collect();
+                return <[_; 2]>::from(plan.body.fields()).map(typed);
+            }
+        };
+        let of_sink = graph.nodes.iter().find_map(|node| {
+            let NodeKind::Sink(sink) = &node.kind else { return None };
+            let columns = &graph.nodes[node.inputs[0]].columns;
+            let typed = |fields: &[SinkField]| {
+                fields.iter().map(|it| (it.name.clone(), columns[it.column].1.clone())).collect()
+            };
+            let key = if let SinkKey::Fields { fields, .. } = &sink.key { &fields[..] } else { &[] };
+            Some([key, &sink.value].map(typed))
+        });
+        of_sink.unwrap_or_default()
+    }
+}
+
+fn only_graph_window(graph: &Graph) -> Option<(&Window, i64)> {
+    let mut delaying = graph.nodes.iter().map(|node| &node.kind).filter(|kind| match kind {
+        NodeKind::Aggregate(aggregate) if aggregate.phase == Phase::Partial => false,
+        NodeKind::LateFilter(_) | NodeKind::Rank(_) => false,
+        kind => kind.waits_for_watermark(0),
+    });
+    let (Some(NodeKind::Aggregate(aggregate)), None) = (delaying.next(), delaying.next()) else { return None };
+    // A window of one millisecond stands for a grouping by the windows of the input.
+    let window = aggregate.window.as_ref().filter(|it| !matches!(it.window, Window::Hopping { size_ms: 1, .. }))?;
+    Some((&window.window, window.grace_ms))
+}
+
+/// The last windows that a graph assigns. Those of 1 ms only group rows by the windows they have.
+fn last_graph_window(graph: &Graph) -> Option<&Window> {
+    let mut windows = graph.nodes.iter().rev().filter_map(|node| match &node.kind {
+        NodeKind::Aggregate(aggregate) => Some(&aggregate.window.as_ref()?.window),
+        NodeKind::Window(assignment) => Some(&assignment.window),
+        _ => None,
+    });
+    windows.find(|window| !matches!(window, Window::Hopping { size_ms: 1, .. }))
+}
+
+fn computations(graph: &Graph) -> impl Iterator<Item = &NodeKind> {
+    graph.nodes.iter().map(|node| &node.kind).filter(|kind| !matches!(kind, NodeKind::Scan(_) | NodeKind::Sink(_)))
 }

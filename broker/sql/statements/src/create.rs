@@ -45,8 +45,9 @@ impl CreateAs {
         catalog.pipelines().find(|entry| keeps_state && entry.statement.name == self.definition.name)
     }
 
-    fn source_topic(&self) -> &str {
-        &self.upstream_join.as_ref().unwrap_or(&self.plan).source().topic
+    /// The plan that reads the statement's sources.
+    pub(super) fn first_plan(&self) -> &PhysicalPlan {
+        self.upstream_join.as_ref().unwrap_or(&self.plan)
     }
 }
 
@@ -88,7 +89,7 @@ impl NewPipeline {
         let server = &pipelines.server;
         let notice = placement::prepare_topic(pipelines, &self.create_as).await?;
         let CreateAs { plan, definition, upstream_join, .. } = &self.create_as;
-        let inherited_retention_ms = || inherited_retention_ms(server, self.create_as.source_topic());
+        let inherited_retention_ms = || inherited_retention_ms(server, &self.create_as.first_plan().source().topic);
         let retention_ms = definition.retention_ms.or_else(inherited_retention_ms);
         let options =
             TopicOptions { replicas: definition.replicas, retention_ms, side_output_prefix: &plan.output().topic };
@@ -187,7 +188,7 @@ impl NewPipeline {
         }
         out.send_notices(notices).await?;
         progress::report_unknown_start(pipelines, name, out).await?;
-        warn_if_shorter_retention(server, self.create_as.source_topic(), topic, out).await?;
+        warn_if_shorter_retention(server, &self.create_as.first_plan().source().topic, topic, out).await?;
         out.send_notices(pipeline_topics::warnings(server, name)).await?;
         if server.image().statement(name).is_some_and(|statement| statement.paused) {
             control::report_state(pipelines, name, out).await?;

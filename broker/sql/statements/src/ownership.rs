@@ -47,9 +47,8 @@ pub(super) async fn check(
 
 /// Refuses a pipeline whose results would come back to it through the topic of its name.
 pub(super) fn check_acyclic(image: &Image, action: &Action) -> Result<(), Failure> {
-    let Action::Create { plan, upstream_join, .. } = action else { return Ok(()) };
-    let sources = upstream_join.iter().flat_map(|join| join.0.sources()).chain(plan.sources());
-    let sources = sources.filter_map(|source| Some(image.topic(&source.topic)?.id)).collect();
+    let Action::Create { plan, .. } = action else { return Ok(()) };
+    let sources = action.sources().into_iter().filter_map(|source| Some(image.topic(&source.topic)?.id)).collect();
     let name = &plan.output().topic;
     if !image.topic(name).is_some_and(|topic| feeds(image, topic.id, sources)) {
         return Ok(());

@@ -49,7 +49,7 @@ pub(super) fn home_partition(
 /// Prepares an existing topic for a table's new pipeline. Returns a notice if it holds rows.
 pub(super) async fn prepare_topic(pipelines: &Pipelines, new: &CreateAs) -> Result<Option<Notice>, Failure> {
     let (server, image, output) = (&pipelines.server, pipelines.server.image(), new.plan.output());
-    let first_source = new.upstream_join.as_ref().unwrap_or(&new.plan).source();
+    let first_source = new.first_plan().source();
     let is_new_table = output.is_table && !matches!(first_source.start, StartPosition::Savepoint(_));
     let Some(topic) = image.topic(&output.topic).filter(|_| is_new_table) else { return Ok(None) };
     // The rows of a topic that another pipeline still writes are not ours to delete.

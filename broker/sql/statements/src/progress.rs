@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use leat_node::server::Server;
-use leat_plan::{JOINED_SUFFIX, PhysicalPlan, Placement, StartPosition};
+use leat_plan::{JOINED_SUFFIX, PhysicalPlan, StartPosition};
 use leat_planner::notice::{Code, Notice};
 use leat_protocol::Uuid;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, StageStatus, reports, start_offsets};
@@ -48,7 +48,9 @@ pub(super) async fn end_offsets(
 pub(super) async fn writer_watermark(pipelines: &Pipelines, topic: Uuid) -> Option<i64> {
     let image = pipelines.server.image();
     let (catalog, mut watermarks) = (pipelines.catalog(&image), Vec::new());
-    for writer in writers(&catalog, topic).filter(|entry| entry.plan.as_ref().is_some_and(forwards_watermark)) {
+    for writer in
+        writers(&catalog, topic).filter(|entry| entry.plan.as_ref().is_some_and(PhysicalPlan::forwards_watermark))
+    {
         let stage = writer.last_stage(&image)?;
         let (reports, _) = reports::collect(pipelines, Some(writer.statement.number)).await;
         for partition in stage.partitions {
@@ -57,15 +59,6 @@ pub(super) async fn writer_watermark(pipelines: &Pipelines, topic: Uuid) -> Opti
         }
     }
     watermarks.into_iter().min()
-}
-
-fn forwards_watermark(plan: &PhysicalPlan) -> bool {
-    match plan {
-        PhysicalPlan::Linear(plan) => {
-            plan.output.placement != Placement::Legacy && plan.body.output_watermark(0).is_some()
-        }
-        PhysicalPlan::Graph(graph) => graph.sink().is_some_and(|sink| sink.forwards_watermark),
-    }
 }
 
 /// Waits, for a limited time, until the running tasks of these pipelines have switched to their

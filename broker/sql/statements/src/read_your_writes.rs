@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use leat_metadata::ErrorKind;
+use leat_plan::Stage;
 use leat_plan::graph::StageKind;
-use leat_plan::{Body, Stage, Window};
 use leat_planner::compile::{JOINED_SUFFIX, Pull};
 use leat_planner::notice::{Code, Notice};
 use leat_protocol::Uuid;
@@ -237,12 +237,6 @@ impl Waiter<'_> {
             }
             let watermark = to_ms.saturating_sub(source.out_of_orderness_ms);
             self.wait_for_watermark(stage, watermark).await?;
-            // A broker of an earlier release reports a watermark before it has delivered it.
-            let is_unwindowed = |body: &Body| matches!(body, Body::Aggregate(it) if it.window == Window::None);
-            let merge = stages.last().filter(|last| last.stage == Stage::Merge);
-            if let Some(merge) = merge.filter(|_| plan.linear().is_some_and(|plan| !is_unwindowed(&plan.body))) {
-                self.wait_for_watermark(merge, watermark).await?;
-            }
         }
         Ok(())
     }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use leat_metadata::{ErrorKind, GENERATIONS_MAX};
 use leat_plan::PhysicalPlan;
-use leat_plan::graph::{Graph, NodeKind};
+use leat_planner::compile::legacy;
 use leat_planner::notice::{Code, Notice};
-use leat_planner::{compile, optimize};
+use leat_planner::optimize;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
 use super::create::CreateAs;
@@ -67,11 +67,7 @@ pub(super) async fn pipeline(
 /// The notice for a table whose conditions or expressions change. Its rows then differ from the result
 /// of its query.
 fn stale_rows_notice(old: &CatalogEntry, new: &PhysicalPlan) -> Option<Notice> {
-    let is_changed = match (old.plan.as_ref()?, new) {
-        (PhysicalPlan::Graph(old), PhysicalPlan::Graph(new)) => computations(old).ne(computations(new)),
-        (PhysicalPlan::Linear(old), PhysicalPlan::Linear(new)) => old.filter != new.filter || old.body != new.body,
-        _ => false,
-    };
+    let is_changed = old.plan.as_ref()?.computes_differently(new);
     (is_changed && new.output().is_table).then(|| {
         Notice::new(
             Code::ExistingData,
@@ -82,10 +78,6 @@ fn stale_rows_notice(old: &CatalogEntry, new: &PhysicalPlan) -> Option<Notice> {
             ),
         )
     })
-}
-
-fn computations(graph: &Graph) -> impl Iterator<Item = &NodeKind> {
-    graph.nodes.iter().map(|node| &node.kind).filter(|kind| !matches!(kind, NodeKind::Scan(_) | NodeKind::Sink(_)))
 }
 
 /// A plan that follows the watermarks of the same writers as the pipeline that it replaces.
@@ -105,8 +97,8 @@ pub(super) fn check_continues<'a>(
     check_replaceable(catalog, old, new).map_err(|reason| {
         let name = &new.definition.name;
         let failure = conflict(format!("{name} cannot continue with its state: {reason}; {INCOMPATIBLE_STATE_REMEDY}"));
-        match old.plan {
-            Some(PhysicalPlan::Linear(_)) if new.upstream_join.is_none() => {
+        match &old.plan {
+            Some(plan) if plan.graph().is_none() && new.upstream_join.is_none() => {
                 failure.with_hint(&format!("After UPGRADE {name}, aggregates and columns can be added."))
             }
             _ => failure,
@@ -137,8 +129,8 @@ pub(super) fn check_replaceable<'a>(
 /// Checks that a plan can continue with the state and the topics of a pipeline.
 pub(super) fn check_compatible(entry: &CatalogEntry, new: &PhysicalPlan) -> Result<Continuation, Failure> {
     let old = entry.plan.as_ref().ok_or_else(|| conflict("this release cannot compile the existing statement"))?;
-    if let (PhysicalPlan::Linear(old), PhysicalPlan::Linear(new)) = (old, new) {
-        return Ok(compile::check_compatible(old, new).map(|()| Continuation::SameState)?);
+    if old.graph().is_none() {
+        return Ok(legacy::check_compatible(old, new).map(|()| Continuation::SameState)?);
     }
     match continuation(old, new)? {
         _ if (&old.output().topic, old.output().is_table) != (&new.output().topic, new.output().is_table) => {
@@ -153,17 +145,12 @@ pub(super) fn check_compatible(entry: &CatalogEntry, new: &PhysicalPlan) -> Resu
 
 /// Checks that a plan can continue with the state of another. Their outputs may differ.
 pub(super) fn continuation(old: &PhysicalPlan, new: &PhysicalPlan) -> Result<Continuation, Failure> {
-    match (old, new) {
-        (PhysicalPlan::Linear(old), PhysicalPlan::Linear(new)) => {
-            Ok(compile::check_state_compatible(old, new).map(|()| Continuation::SameState)?)
-        }
-        (PhysicalPlan::Graph(old), PhysicalPlan::Graph(new)) => {
-            match optimize::migration(old, new).map_err(conflict)? {
-                migration if migration.is_identity() => Ok(Continuation::SameState),
-                migration => Ok(Continuation::Migration(optimize::migration_notices(new, &migration))),
-            }
-        }
-        _ => Err(conflict("the kind of query would change")),
+    let Some((old, new)) = old.graph().zip(new.graph()) else {
+        return Ok(legacy::check_state_compatible(old, new).map(|()| Continuation::SameState)?);
+    };
+    match optimize::migration(old, new).map_err(conflict)? {
+        migration if migration.is_identity() => Ok(Continuation::SameState),
+        migration => Ok(Continuation::Migration(optimize::migration_notices(new, &migration))),
     }
 }
 

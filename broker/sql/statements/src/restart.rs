@@ -28,7 +28,7 @@ pub(super) async fn replaces_all_rows(
         new.definition.is_materialized_view && old.definition().is_some_and(|it| it.is_materialized_view);
     Ok(is_same_view
         || old_output.key_encoding() != output.key_encoding()
-        || (is_sole_writer && reads_all_history(server, new.upstream_join.as_ref().unwrap_or(&new.plan)).await?))
+        || (is_sole_writer && reads_all_history(server, new.first_plan()).await?))
 }
 
 /// Checks that the topic of a materialized view will have only its rows, and that nobody loses any.

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use leat_config::Overrides;
 use leat_metadata::{ErrorKind, Statement};
-use leat_plan::graph::{Graph, NodeKind};
-use leat_plan::{Body, ColumnOrigin, Format, PhysicalPlan, Stage, Window};
+use leat_plan::{ColumnOrigin, Format, PhysicalPlan, Stage};
 use leat_planner::compile::{
     AGGREGATES, Definition, DefinitionColumn, JOINED_SUFFIX, SourceKind, format_name, is_hidden_column,
 };
@@ -261,32 +260,12 @@ fn window_type(catalog: &Catalog, table: &Definition) -> Option<&'static str> {
         let entry = catalog.visible().find(|entry| entry.statement.name == name)?;
         let view_plan = || Some(CreateAs::of(catalog.view_pipeline(&entry.statement).ok()?)?.plan);
         let plan = entry.plan.clone().or_else(view_plan)?;
-        let window = match &plan {
-            PhysicalPlan::Linear(plan) => {
-                if let Body::Aggregate(it) = &plan.body {
-                    Some(&it.window)
-                } else {
-                    None
-                }
-            }
-            PhysicalPlan::Graph(graph) => last_window(graph),
-        };
-        if let Some(window) = window {
+        if let Some(window) = plan.last_window() {
             return window.kind();
         }
         name.clone_from(&plan.source().name);
     }
     None
-}
-
-/// The last windows that a graph assigns. Those of 1 ms only group rows by the windows they have.
-fn last_window(graph: &Graph) -> Option<&Window> {
-    let mut windows = graph.nodes.iter().rev().filter_map(|node| match &node.kind {
-        NodeKind::Aggregate(aggregate) => Some(&aggregate.window.as_ref()?.window),
-        NodeKind::Window(assignment) => Some(&assignment.window),
-        _ => None,
-    });
-    windows.find(|window| !matches!(window, Window::Hopping { size_ms: 1, .. }))
 }
 
 /// Collects the progress of one pipeline's stages, or of all stages, from all nodes. Sends a notice

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use leat_node::peers::{SourceProgress, StagePartition};
 use leat_node::server::Server;
 use leat_pipeline::operator::OperatorId;
-use leat_plan::graph::{Graph, NodeKind, Phase};
-use leat_plan::{Body, PhysicalPlan, Window};
+use leat_plan::{PhysicalPlan, Window};
 use leat_rows::MIN_TIMESTAMP;
 use leat_sql_runtime::StageReport;
 use schemars::JsonSchema;
@@ -102,7 +101,7 @@ pub(super) fn describe(plan: &PhysicalPlan, stages: &[StageProgress<'_>], activi
     let is_behind = lowest.is_none() || watermark_of(lowest) < watermarks.clone().max();
     let held_by =
         LowestPartition { stage: stage.layout.name.clone(), partition, cause: cause(stage, partition, activity) };
-    let window = watermark_of(lowest).and_then(finite).zip(only_window(plan));
+    let window = watermark_of(lowest).and_then(finite).zip(plan.only_window());
     Some(EventTime {
         highest_watermark: watermarks.filter_map(finite).max(),
         held_by: is_behind.then_some(held_by),
@@ -126,29 +125,6 @@ fn cause(stage: &StageProgress<'_>, partition: usize, activity: &Activity) -> Wa
     } else {
         WatermarkCause::EarlierRows
     }
-}
-
-/// The window and grace period of a plan in which nothing else delays the watermark.
-fn only_window(plan: &PhysicalPlan) -> Option<(&Window, i64)> {
-    match plan {
-        PhysicalPlan::Linear(plan) => match &plan.body {
-            Body::Aggregate(aggregate) => Some((&aggregate.window, aggregate.grace_ms)),
-            _ => None,
-        },
-        PhysicalPlan::Graph(graph) => only_graph_window(graph),
-    }
-}
-
-fn only_graph_window(graph: &Graph) -> Option<(&Window, i64)> {
-    let mut delaying = graph.nodes.iter().map(|node| &node.kind).filter(|kind| match kind {
-        NodeKind::Aggregate(aggregate) if aggregate.phase == Phase::Partial => false,
-        NodeKind::LateFilter(_) | NodeKind::Rank(_) => false,
-        kind => kind.waits_for_watermark(0),
-    });
-    let (Some(NodeKind::Aggregate(aggregate)), None) = (delaying.next(), delaying.next()) else { return None };
-    // A window of one millisecond stands for a grouping by the windows of the input.
-    let window = aggregate.window.as_ref().filter(|it| !matches!(it.window, Window::Hopping { size_ms: 1, .. }))?;
-    Some((&window.window, window.grace_ms))
 }
 
 fn next_window(window: &Window, grace_ms: i64, watermark: i64) -> Option<OpenWindow> {

@@ -2,8 +2,7 @@
 
 use leat_metadata::Image;
 use leat_pipeline::operator::OperatorId;
-use leat_plan::graph::StageKind;
-use leat_plan::{Body, PhysicalPlan, Source, Stage};
+use leat_plan::{PhysicalPlan, Source, Stage};
 use leat_sql_catalog::{CatalogEntry, StageTasks};
 use leat_sql_runtime::{StageReport, StageStatus};
 
@@ -48,7 +47,7 @@ pub(super) fn stages<'a>(entry: &'a CatalogEntry, image: &Image, reports: &'a [S
         let all = layout.partitions.clone().map(report);
         let stop_reasons = all.clone().map(|report| report?.status.stop_reason.as_ref()).collect();
         let reports = all.map(|report| report.filter(|it| has_progress(&it.status))).collect();
-        let is_timed = entry.plan.as_ref().is_some_and(|plan| is_timed(plan, index));
+        let is_timed = entry.plan.as_ref().is_some_and(|plan| plan.is_timed(index));
         StageProgress { source: sources.next(), is_timed, reports, stop_reasons, layout }
     };
     entry.stages(image).into_iter().enumerate().map(progress).collect()
@@ -57,18 +56,4 @@ pub(super) fn stages<'a>(entry: &'a CatalogEntry, image: &Image, reports: &'a [S
 /// A task that stops before it has loaded its state reports its reason, and zeros for the rest.
 fn has_progress(status: &StageStatus) -> bool {
     !status.lacks_counts && (status.stop_reason.is_none() || status.next_offset > 0)
-}
-
-fn is_timed(plan: &PhysicalPlan, stage: usize) -> bool {
-    match plan {
-        PhysicalPlan::Linear(_) if stage > 0 => false,
-        PhysicalPlan::Linear(plan) => match &plan.body {
-            Body::Join(join) => join.watermark_delay_ms().is_some(),
-            body => body.output_watermark(0).is_some(),
-        },
-        PhysicalPlan::Graph(graph) => match graph.stages.get(stage) {
-            Some(StageKind::Source(scan)) => graph.is_watermark_awaited(*scan),
-            _ => false,
-        },
-    }
 }

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use leat_plan::Stage;
 use leat_plan::graph::Layout;
-use leat_plan::{PhysicalPlan, Placement, Stage};
 
 use super::Pipeline;
 
@@ -11,11 +11,10 @@ impl Pipeline {
     /// Whether anything waits for the watermark of a stage that reads a source. `has_reader` is
     /// whether another pipeline waits for the watermark of the results.
     pub fn needs_watermark(&self, stage: Stage, has_reader: bool) -> bool {
-        match (&self.plan, self.scan(stage)) {
-            (PhysicalPlan::Linear(plan), _) => stage == Stage::Source && plan.body.is_shuffled(),
-            (_, Some((graph, scan))) if has_reader => graph.needs_watermark(scan),
-            (_, Some((graph, scan))) => graph.is_watermark_awaited(scan),
-            (_, None) => false,
+        match self.scan(stage) {
+            Some((graph, scan)) if has_reader => graph.needs_watermark(scan),
+            Some((graph, scan)) => graph.is_watermark_awaited(scan),
+            None => stage == Stage::Source && self.plan.is_shuffled(),
         }
     }
 
@@ -29,20 +28,15 @@ impl Pipeline {
     /// Whether the watermark of the results is the minimum over [`Pipeline::sink_partitions`], for
     /// all output partitions. Otherwise each merge partition has one for its own output partition.
     pub fn forwards_to_all_partitions(&self) -> bool {
-        match &self.plan {
-            PhysicalPlan::Linear(plan) => {
-                plan.output.placement != Placement::Legacy && plan.body.output_watermark(0).is_some()
-            }
-            PhysicalPlan::Graph(graph) => graph.sink().is_some_and(|sink| sink.forwards_watermark),
-        }
+        self.plan.forwards_watermark()
     }
 
     /// The stage that writes the results, and the partitions on which it does.
     pub fn sink_partitions(&self) -> (Stage, Range<i32>) {
-        let stage = match &self.plan {
-            PhysicalPlan::Linear(plan) if plan.body.is_shuffled() => Stage::Merge,
-            PhysicalPlan::Linear(_) => Stage::Source,
-            PhysicalPlan::Graph(graph) => {
+        let stage = match self.plan.graph() {
+            None if self.plan.is_shuffled() => Stage::Merge,
+            None => Stage::Source,
+            Some(graph) => {
                 let partitions = Layout::new(graph, self.output_partitions).partitions(graph.last_stage());
                 match Stage::of_scan(graph.last_stage()) {
                     Some(stage) if partitions.is_empty() => stage,

@@ -76,7 +76,7 @@ pub use context::StatementTime;
 pub use corrections::Corrections;
 pub use insert::{InsertError, NewRecords};
 pub use leat_plan::JOINED_SUFFIX;
-pub use legacy::{IncompatiblePlan, check_compatible, check_state_compatible, version_2};
+pub use legacy::{IncompatiblePlan, version_2};
 pub use logical::{RELEASED_TYPES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
 pub use operators_table::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, operator_rows};
 pub use request::{Request, compile_request};
@@ -103,7 +103,7 @@ pub use view::View;
 use crate::notice::Notice;
 use crate::sql::{Assert, ConnectorStatement, ObjectKind, Print, Show};
 use leat_plan::graph::{FatalRows, Graph, Node, NodeKind, SortKey};
-use leat_plan::{Field, PhysicalPlan, Plan, TimestampFormat};
+use leat_plan::{Field, PhysicalPlan, Plan, Source, TimestampFormat};
 use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;
 use leat_values::value::{Type, Value};
@@ -288,6 +288,18 @@ pub enum Action {
 }
 
 impl Action {
+    /// What the pipelines or the graph query of the action read.
+    pub fn sources(&self) -> Vec<&Source> {
+        match self {
+            Action::Create { plan, upstream_join, .. } => {
+                upstream_join.iter().flat_map(|join| join.0.sources()).chain(plan.sources()).collect()
+            }
+            Action::Insert { plan, .. } => plan.sources().collect(),
+            Action::Query(query) => query.graph.sources().collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// The graph that the action runs or explains.
     pub fn graph(&self) -> Option<&Graph> {
         match self {

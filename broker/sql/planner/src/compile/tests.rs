@@ -55,6 +55,10 @@ fn first_source(query: &Compiled) -> &Source {
     query.action.graph().unwrap().sources().next().unwrap()
 }
 
+fn check_compatible(old: &Plan, new: &Plan) -> Result<(), IncompatiblePlan> {
+    legacy::check_compatible(&old.clone().into(), &new.clone().into())
+}
+
 fn message(text: &str) -> String {
     script(text).unwrap_err().to_string()
 }
@@ -223,7 +227,9 @@ fn state_is_incompatible_if_groups_move_to_other_partitions() {
         window
     };
     let change = |old, (placement, key_format)| {
-        check_state_compatible(&window(old, Format::Json), &window(placement, key_format)).err().map(|it| it.what)
+        legacy::check_state_compatible(&window(old, Format::Json).into(), &window(placement, key_format).into())
+            .err()
+            .map(|it| it.what)
     };
     assert_eq!(change(GroupKey, (GroupKey, Format::Json)), None);
     assert_eq!(change(Legacy, (RecordKey, Format::Kafka)), None);

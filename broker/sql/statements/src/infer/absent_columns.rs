@@ -74,12 +74,8 @@ pub(crate) async fn report(
 
 fn sources_of(action: &Action) -> Vec<&Source> {
     match action {
-        Action::Query(query) => query.graph.sources().collect(),
-        Action::Create { plan, upstream_join, already_exists: false, .. } => {
-            upstream_join.iter().flat_map(|join| join.0.sources()).chain(plan.sources()).collect()
-        }
-        Action::Insert { plan, .. } => plan.sources().collect(),
-        _ => Vec::new(),
+        Action::Create { already_exists: true, .. } => Vec::new(),
+        _ => action.sources(),
     }
 }
 

@@ -76,9 +76,8 @@ pub(super) async fn materialize_for(
         {
             vec![definition.topic.as_str()]
         }
-        Action::Create { plan, upstream_join, already_exists: false, .. } => {
-            let join_sources = upstream_join.iter().flat_map(|upstream_join| upstream_join.0.sources());
-            join_sources.chain(plan.sources()).map(|source| source.topic.as_str()).collect()
+        Action::Create { already_exists: false, .. } => {
+            action.sources().into_iter().map(|source| source.topic.as_str()).collect()
         }
         Action::Insert { plan, .. } => {
             plan.sources().map(|source| source.topic.as_str()).chain([plan.output().topic.as_str()]).collect()

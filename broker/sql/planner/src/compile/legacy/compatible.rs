@@ -1,7 +1,9 @@
 //! Checks whether a plan can resume from the state of another plan, when a pipeline is replaced or
 //! started from a savepoint.
 
-use leat_plan::{Aggregate, AggregateCall, Body, Column, Emit, Field, Join, Output, Over, Placement, Plan};
+use leat_plan::{
+    Aggregate, AggregateCall, Body, Column, Emit, Field, Join, Output, Over, PhysicalPlan, Placement, Plan,
+};
 use leat_values::expr::Expr;
 
 /// A new plan cannot continue with the state of an old one.
@@ -16,8 +18,9 @@ pub struct IncompatiblePlan {
 ///
 /// # Errors
 /// Returns a description of the incompatible change.
-pub fn check_compatible(old: &Plan, new: &Plan) -> Result<(), IncompatiblePlan> {
+pub fn check_compatible(old: &PhysicalPlan, new: &PhysicalPlan) -> Result<(), IncompatiblePlan> {
     check_state_compatible(old, new)?;
+    let (old, new) = both_linear(old, new)?;
     let (old_output, new_output) = (&old.output, &new.output);
     let plans = PlanPair { old, new };
     plans.require_same(
@@ -31,7 +34,8 @@ pub fn check_compatible(old: &Plan, new: &Plan) -> Result<(), IncompatiblePlan> 
 ///
 /// # Errors
 /// Returns a description of the incompatible change.
-pub fn check_state_compatible(old: &Plan, new: &Plan) -> Result<(), IncompatiblePlan> {
+pub fn check_state_compatible(old: &PhysicalPlan, new: &PhysicalPlan) -> Result<(), IncompatiblePlan> {
+    let (old, new) = both_linear(old, new)?;
     let plans = PlanPair { old, new };
     let (before, after) = (&old.source, &new.source);
     let both_read_join_output = before.upstream_watermark && after.upstream_watermark;
@@ -177,4 +181,9 @@ impl PlanPair<'_> {
             });
         self.require_same(lags_equal, "a LAG")
     }
+}
+
+fn both_linear<'a>(old: &'a PhysicalPlan, new: &'a PhysicalPlan) -> Result<(&'a Plan, &'a Plan), IncompatiblePlan> {
+    let (old, new) = old.linear().zip(new.linear()).ok_or(IncompatiblePlan { what: "the kind of query" })?;
+    Ok((old, new))
 }

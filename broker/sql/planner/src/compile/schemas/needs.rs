@@ -15,8 +15,7 @@ use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use leat_formats::schema::json::ADDITIONAL;
 use leat_formats::schema::{Fit, Lineage, PayloadWriter, SchemaError, derive, find_type, infer, message_indexes};
-use leat_plan::graph::{NodeKind, SinkField, SinkKey};
-use leat_plan::{Conventions, Encoding, Envelope, Field, PayloadSchema, PhysicalPlan, SchemaFormat};
+use leat_plan::{Conventions, Encoding, Envelope, PayloadSchema, PhysicalPlan, SchemaFormat};
 use leat_values::logical::{LogicalType, data_types, logical_types};
 
 /// A key or value whose schema has to be in the registry.
@@ -99,7 +98,7 @@ pub fn schema_needs(action: &Action) -> Vec<SchemaNeed> {
 }
 
 fn of_plan(plan: &PhysicalPlan, purpose: Purpose) -> Vec<SchemaNeed> {
-    let (output, [mut key, mut value]) = (plan.output(), written_fields(plan));
+    let (output, [mut key, mut value]) = (plan.output(), plan.written_fields());
     key.truncate(output.key_window.map_or(key.len(), |window| window.key_columns));
     if output.schemas.envelope.is_some() {
         value = Envelope::fields(value);
@@ -121,26 +120,6 @@ fn of_plan(plan: &PhysicalPlan, purpose: Purpose) -> Vec<SchemaNeed> {
         })
     });
     needs.collect()
-}
-
-/// The fields of the keys and of the values that a plan writes.
-fn written_fields(plan: &PhysicalPlan) -> [Vec<(String, leat_values::value::Type)>; 2] {
-    let graph = match plan {
-        PhysicalPlan::Graph(graph) => graph,
-        PhysicalPlan::Linear(plan) => {
-            let typed = |fields: &[Field]| fields.iter().map(|it| (it.name.clone(), it.data_type.clone())).collect();
-            return <[_; 2]>::from(plan.body.fields()).map(typed);
-        }
-    };
-    let of_sink = graph.nodes.iter().find_map(|node| {
-        let NodeKind::Sink(sink) = &node.kind else { return None };
-        let columns = &graph.nodes[node.inputs[0]].columns;
-        let typed =
-            |fields: &[SinkField]| fields.iter().map(|it| (it.name.clone(), columns[it.column].1.clone())).collect();
-        let key = if let SinkKey::Fields { fields, .. } = &sink.key { &fields[..] } else { &[] };
-        Some([key, &sink.value].map(typed))
-    });
-    of_sink.unwrap_or_default()
 }
 
 impl SchemaNeed {

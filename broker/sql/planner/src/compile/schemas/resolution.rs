@@ -2,11 +2,7 @@
 //!
 //! That happens last, so a statement also resolves the sources of the older views that it inlines.
 
-use std::sync::Arc;
-
-use leat_plan::{
-    Body, Conventions, Encoding, Format, PhysicalPlan, ProtobufNulls, ReaderSchema, RecordSchemas, Source,
-};
+use leat_plan::{Conventions, Encoding, Format, ProtobufNulls, ReaderSchema, RecordSchemas, Source};
 
 use super::Part;
 use super::record_types::keep_written_type;
@@ -89,16 +85,9 @@ impl Session {
         };
         match action {
             Action::Define { definition, .. } => self.store_readers(definition),
-            Action::Create { plan, .. } | Action::Insert { plan, .. } => match plan {
-                PhysicalPlan::Graph(graph) => Arc::make_mut(graph).sources_mut().for_each(to_source),
-                PhysicalPlan::Linear(plan) => {
-                    let plan = Arc::make_mut(plan);
-                    to_source(&mut plan.source);
-                    if let Body::Join(join) = &mut plan.body {
-                        to_source(&mut join.table);
-                    }
-                }
-            },
+            Action::Create { plan, .. } | Action::Insert { plan, .. } => {
+                plan.sources_mut().into_iter().for_each(to_source)
+            }
             Action::Query(query) => query.graph.sources_mut().for_each(to_source),
             Action::Pull(pull) => {
                 let table = &mut pull.table;

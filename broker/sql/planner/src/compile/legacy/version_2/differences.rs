@@ -9,7 +9,7 @@ use crate::compile::typer::location_of;
 use crate::compile::{Action, Catalog, Definition, DialectRules, MATERIALIZED_SETTING, Session, SourceKind, compile};
 use crate::sql::walk::{find_all, function_name, item_expr, operands};
 use crate::sql::{ColumnOrigin, Query, Statement, StatementKind, parse_type_name};
-use leat_plan::graph::{JoinMode, NodeKind, SinkField, SinkKey};
+use leat_plan::graph::{JoinMode, NodeKind};
 use leat_plan::{Body, Emit, Field, PhysicalPlan, Plan, Window};
 use leat_values::expr::Expr;
 use leat_values::expr::function::{self, Semantics};
@@ -128,14 +128,7 @@ fn join_differences(old: &Plan, new: &PhysicalPlan, catalog: &Catalog) -> Vec<(b
 
 /// The names of the key's fields and of the value's.
 fn field_names(plan: &PhysicalPlan) -> [Vec<String>; 2] {
-    let names = |fields: &[SinkField]| fields.iter().map(|field| field.name.clone()).collect();
-    match plan {
-        PhysicalPlan::Linear(plan) => linear_field_names(plan),
-        PhysicalPlan::Graph(graph) => graph.sink().map_or_else(Default::default, |sink| match &sink.key {
-            SinkKey::Fields { fields, .. } => [names(fields), names(&sink.value)],
-            SinkKey::None | SinkKey::Raw(_) => [Vec::new(), names(&sink.value)],
-        }),
-    }
+    plan.written_fields().map(|fields| fields.into_iter().map(|(name, _)| name).collect())
 }
 
 fn linear_field_names(plan: &Plan) -> [Vec<String>; 2] {
