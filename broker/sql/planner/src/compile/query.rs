@@ -12,7 +12,6 @@ use crate::notice::{Code, Notice};
 use crate::sql::{Error, Query};
 use leat_plan::{Field, Source, StartPosition, TombstonePolicy};
 use leat_values::SqlState;
-use leat_values::expr::Expr;
 use leat_values::value::Type;
 use sqlparser::ast::{self, SelectItem};
 use sqlparser::tokenizer::Location;

@@ -24,7 +24,7 @@ pub(crate) fn is_trivial(expr: &Expr) -> bool {
 }
 
 /// Whether an expression might fail for some row.
-pub(super) fn can_fail(expr: &Expr) -> bool {
+pub(crate) fn can_fail(expr: &Expr) -> bool {
     match expr {
         Expr::Column(_) | Expr::Literal(_) | Expr::OrNull(_) => false,
         Expr::Call(function, arguments, _) if function.is_comparison_key() => arguments.iter().any(can_fail),
@@ -76,7 +76,7 @@ pub(crate) fn split_conjuncts(expr: Expr, conjuncts: &mut Vec<Expr>) {
 }
 
 /// The conjunction of conditions, as a balanced tree.
-pub(super) fn conjunction(mut conjuncts: Vec<Expr>) -> Option<Expr> {
+pub(crate) fn conjunction(mut conjuncts: Vec<Expr>) -> Option<Expr> {
     if conjuncts.len() < 2 {
         return conjuncts.pop();
     }
@@ -85,7 +85,7 @@ pub(super) fn conjunction(mut conjuncts: Vec<Expr>) -> Option<Expr> {
 }
 
 /// True for an upsert that deletes its key, or that no longer passes a condition.
-pub(super) fn deleted_unless(deleted: Expr, condition: Expr) -> Expr {
+pub(crate) fn deleted_unless(deleted: Expr, condition: Expr) -> Expr {
     let literal = |value| Expr::Literal(Value::Bool(value));
     Expr::Case(vec![(deleted, literal(true)), (condition, literal(false))], literal(true).into())
 }
