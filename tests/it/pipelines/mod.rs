@@ -10,6 +10,7 @@ mod completeness;
 mod counts;
 mod current_time;
 mod cycles;
+mod definitions;
 mod dialects;
 pub(crate) mod exactly_once;
 mod examples;

@@ -45,7 +45,7 @@ use self::contents::Endpoints;
 use self::formats::used_formats;
 use self::level4::Level4;
 use self::level5::Level5;
-use self::workload::{check_killed, check_restore_point};
+use self::workload::{check_import, check_killed, check_restore_point};
 use crate::harness::{Cluster, Process, log_of, skip_unless_leat};
 
 /// Declares a module for each release, with the tests of its archives.
@@ -79,6 +79,7 @@ macro_rules! releases {
     (@level5 $release:ident) => {
         releases!(@test $release, killed_patterns_views_and_connectors_continue, check_killed::<Level5>);
         releases!(@test $release, restored_patterns_views_and_connectors_continue, check_restore_point::<Level5>);
+        releases!(@test $release, imported_definitions_are_restored_and_continue, check_import::<Level5>);
     };
     (@test $release:ident, $name:ident, $check:path) => {
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

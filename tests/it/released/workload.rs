@@ -8,7 +8,8 @@ use super::archive::{self, Transcript};
 use super::contents::{self, Endpoints};
 use super::formats::{used_formats, used_store_formats};
 use super::{expect, expect_formats, snapshots, stop};
-use crate::harness::{Process, leat_command};
+use crate::features::{levels, update_feature_level};
+use crate::harness::{Process, leat_command, log_of, wait_until_async};
 
 /// Settings with which stages take snapshots, and tiered records leave the disk, at once.
 pub(super) const EAGER_SETTINGS: [&str; 4] = [
@@ -101,14 +102,43 @@ pub(super) async fn check_restore_point<W: Workload>(release: &str) {
     let (data, workload) = (directory.join("data"), W::default());
     restore(directory);
     let broker = workload.start(directory, &endpoints, &LAZY_SETTINGS);
-    // The cluster id is new, and so is what derives from it.
-    let kept = |lines: Vec<String>| Vec::from_iter(lines.into_iter().filter(|line| !line.starts_with("cluster ")));
     expect("contents", &kept(transcript.contents), async || kept(workload.read(&endpoints).await)).await;
     workload.resume_connectors(&endpoints).await;
     endpoints.execute(&transcript.statements).await;
     expect("results", &kept(transcript.results), async || kept(workload.results(&endpoints).await)).await;
     stop(broker, &data);
     expect_formats(release, &used_formats(&data));
+}
+
+/// The definitions that are stored when the feature level rises give the release's results, also in a
+/// cluster that is restored with them.
+pub(super) async fn check_import<W: Workload>(release: &str) {
+    let (transcript, directory) = (Transcript::of(release, W::NAME), archive::unpack(release, W::NAME));
+    let (directory, endpoints) = (directory.path(), Endpoints::allocate());
+    let (data, workload) = (directory.join("data"), W::default());
+    let broker = workload.start(directory, &endpoints, &LAZY_SETTINGS);
+    expect("contents", &transcript.contents, async || workload.read(&endpoints).await).await;
+    let definitions = async || contents::rows(&endpoints, "DESCRIBE STREAMS; DESCRIBE TABLES;").await;
+    let (compiled, mut connection) = (definitions().await, broker.target.connect());
+    let (_, newest, _) = levels(&mut connection);
+    assert_eq!(update_feature_level(&mut connection, newest, false).error_message, None);
+    let is_imported = async || log_of(&data).contains("stored the definitions of older statements");
+    wait_until_async("the definitions are stored", is_imported).await;
+    back_up(&endpoints);
+    stop(broker, &data);
+
+    restore(directory);
+    let broker = workload.start(directory, &endpoints, &LAZY_SETTINGS);
+    wait_until_async("the definitions are unchanged", async || definitions().await == compiled).await;
+    workload.resume_connectors(&endpoints).await;
+    endpoints.execute(&transcript.statements).await;
+    expect("results", &kept(transcript.results), async || kept(workload.results(&endpoints).await)).await;
+    stop(broker, &data);
+}
+
+/// The lines that a restore keeps. The cluster id is new, and so is what derives from it.
+fn kept(lines: Vec<String>) -> Vec<String> {
+    lines.into_iter().filter(|line| !line.starts_with("cluster ")).collect()
 }
 
 pub(super) fn back_up(endpoints: &Endpoints) {

@@ -35,4 +35,6 @@ mod engines;
 #[cfg(test)]
 mod migrations;
 #[cfg(test)]
+mod resolutions;
+#[cfg(test)]
 mod tables;

@@ -1,0 +1,34 @@
+//! Stored definitions follow the changes of their sources, and stored dependencies protect those.
+
+use leat_client::sql::Sql;
+use serde_json::json;
+
+use super::{Fixture, expect_rows};
+use crate::harness::{skip_unless_leat, start};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_chain_of_readers_has_its_new_columns_and_its_dependencies_after_a_restart() {
+    if skip_unless_leat("a_chain_of_readers_has_its_new_columns_and_its_dependencies_after_a_restart") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let script = "CREATE TABLE parts (id INT PRIMARY KEY, size INT) WITH (kafka_topic='parts', value_format='JSON', partitions=1);
+        CREATE TABLE large AS SELECT * FROM PARTS WHERE size > 1;
+        CREATE VIEW shown AS SELECT * FROM large;
+        CREATE TABLE copied AS SELECT * FROM Shown;
+        ALTER TABLE parts ADD COLUMN color STRING;";
+    fixture.execute(script).await;
+    fixture.broker.stop();
+
+    let broker = start(fixture.directory.path(), &[("leat.http.listen", "127.0.0.1:0")]).expect("a broker");
+    let mut sql = Sql::new(broker.http_addresses()[0].to_string());
+    expect_rows(&sql, "SELECT color FROM copied;", json!([])).await;
+    sql.execute("INSERT INTO parts VALUES (1, 2, 'red');").await.expect("a row");
+    expect_rows(&sql, "SELECT * FROM copied;", json!([[1, 2, "red"]])).await;
+    for (text, reason) in [("DROP TABLE parts;", "large reads parts"), ("DROP VIEW shown;", "copied reads shown")] {
+        let error = sql.execute(text).await.expect_err(text).to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+    sql.execute("DROP TABLE copied; DROP VIEW shown; DROP TABLE large; DROP TABLE parts;").await.expect("no readers");
+    broker.stop();
+}
