@@ -29,8 +29,8 @@ optimized=${CI_BINARY:-$CARGO_TARGET_DIR/$CI_PROFILE/leat}
 # Always the whole workspace, so that nothing is rebuilt with other features.
 cargo_test() { cargo test --locked --workspace --no-fail-fast "$@"; }
 
-# These two ignored tests take another release's binary: `just keep` and the stage `upgrade` run them.
-NOT_THIS_RELEASE=(--skip released::generate:: --skip released::upgrade::upgrade_and_rollback)
+# These ignored tests take another release's binary: `just keep` and the stage `upgrade` run them.
+NOT_THIS_RELEASE=(--skip released::generate:: --skip ::previous_binary_)
 
 debug_tool() {
   cargo_test --no-run --quiet
@@ -285,10 +285,7 @@ stage_sql_peers() { release_tool engines --seeds 2; }
 
 stage_round_trip() { release_tool round-trip --cases 200; }
 
-stage_upgrade() {
-  release_tool release upgrade b78a4722
-  release_tool release upgrade be43a59
-}
+stage_upgrade() { release_tool release upgrade b78a4722; }
 
 # Too short to judge whether resources stay flat.
 stage_endurance() { release_tool endurance --minutes 6; }

@@ -3,9 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::leat::{HttpBroker, leat};
-use crate::harness::Process;
-use crate::released::archive;
+use super::leat::HttpBroker;
 
 fn write(root: &Path, name: &str, text: &str) {
     let path = root.join(name);
@@ -92,17 +90,6 @@ fn appended_rows_have_the_forms_of_the_earlier_ones() {
     }
     assert_eq!(broker.run(&["consume", "old", "--until", "latest"]).ok(), RELEASED_RECORD.repeat(3));
     assert!(broker.run(&["load", "old", &file, "--replace"]).failed(0).contains("b BYTES"));
-}
-
-#[test]
-fn feature_level_4_gets_the_released_forms() {
-    let directory = archive::unpack("be43a59", "level4");
-    let file = export_typed_row(&HttpBroker::start(), directory.path());
-    let store = format!("leat.remote.url={}", directory.path().join("store").display());
-    let broker = Process::start(&directory.path().join("data"), "127.0.0.1:0", &[store.as_str()]);
-    let bootstrap = broker.target.bootstrap();
-    assert!(leat(&["load", "typed", &file, "-b", &bootstrap]).failed(0).contains("a BIGINT, b VARCHAR"));
-    assert_eq!(leat(&["consume", "typed", "--until", "latest", "-b", &bootstrap]).ok(), RELEASED_RECORD);
 }
 
 #[test]

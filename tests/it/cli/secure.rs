@@ -220,7 +220,7 @@ fn a_secured_broker_starts_open_only_on_purpose() {
 }
 
 #[test]
-fn a_forgotten_flag_is_noticed_below_feature_level_5() {
+fn a_forgotten_flag_is_noticed_on_the_data_of_an_earlier_release() {
     let directory = crate::released::archive::unpack("b81221a", "level3");
     start_broker_in(directory.path(), "--secure").kill();
     assert!(Process::start_error(&directory.path().join("data"), &[]).contains("no listener authenticates"));

@@ -241,12 +241,9 @@ async fn an_upgraded_cluster_balances_only_once_it_is_turned_on() {
     cluster.restart_all();
     let admin = admin(&cluster.bootstrap()).await;
     admin.create_topic(NewTopic::new("spread").partitions(12)).await.unwrap();
-    let error = admin.execute_change(&Change::SetBalancing { enabled: true }).await.unwrap_err();
-    assert!(error.to_string().contains("feature level"), "{error}");
-    admin.execute_change(&Change::RaiseFeatureLevel { level: None }).await.unwrap();
     cluster.add();
     let status = wait_for_status(&admin, "broker 4 has reported", |status| {
-        status.feature_level >= 4 && status.brokers.get(3).is_some_and(|broker| broker.bytes.is_some())
+        status.brokers.get(3).is_some_and(|broker| broker.bytes.is_some())
     })
     .await;
     assert_eq!((status.balancer.state, status.brokers[3].replicas), (BalancerState::Off, 0));

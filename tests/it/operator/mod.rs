@@ -10,7 +10,7 @@
 //! identity     clones, and members that are started with the wrong addresses
 //! disks        full disks
 //! deletion     what deleted topics leave behind
-//! feature_levels    the files that feature level 4 adds
+//! feature_levels    the upgrade of a cluster below feature level 5
 //! random       random sequences of actions under load: `just operator`
 //!
 //! topic, admin, files   what these tests share: a topic with its acknowledged records, requests and commands, directories

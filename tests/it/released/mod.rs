@@ -1,5 +1,5 @@
-//! This release reads everything that each earlier release stored, and that release can still read
-//! the data afterwards.
+//! This release reads everything that each earlier release stored, and the previous release can
+//! still read the data afterwards.
 //!
 //! ```text
 //! archive     the directories in tests/released, and what their release read from them
@@ -32,7 +32,7 @@ mod rules;
 mod snapshots;
 mod standalone;
 mod three_brokers;
-mod upgrade;
+pub(crate) mod upgrade;
 mod workload;
 
 use std::collections::BTreeSet;
@@ -132,10 +132,11 @@ async fn expect(subject: &str, expected: &[String], read: impl AsyncFn() -> Vec<
     .await;
 }
 
-/// Asserts that `release` can read these formats, so that a downgrade is possible.
-fn expect_formats(release: &str, used: &BTreeSet<String>) {
-    let unknown = used - &archive::formats(release);
-    assert!(unknown.is_empty(), "{release} can not read this: {unknown:?}");
+/// Asserts that the previous release can read these formats, so that it can take over.
+fn expect_formats(used: &BTreeSet<String>) {
+    const PREVIOUS_RELEASE: &str = "b78a4722";
+    let unknown = used - &archive::formats(PREVIOUS_RELEASE);
+    assert!(unknown.is_empty(), "{PREVIOUS_RELEASE} can not read this: {unknown:?}");
 }
 
 async fn check_standalone(release: &str) {
@@ -146,7 +147,7 @@ async fn check_standalone(release: &str) {
     let broker = start();
     expect("contents", &transcript.contents, read).await;
     stop(broker, &data);
-    expect_formats(release, &used_formats(&data));
+    expect_formats(&used_formats(&data));
     let broker = start();
     expect("contents after a stop", &transcript.contents, read).await;
     broker.kill();
@@ -156,7 +157,7 @@ async fn check_standalone(release: &str) {
     expect("results", &transcript.results, results).await;
     clients::resume(&endpoints).await;
     stop(broker, &data);
-    expect_formats(release, &used_formats(&data));
+    expect_formats(&used_formats(&data));
     let _broker = start();
     expect("results after a stop", &transcript.results, results).await;
 }
@@ -180,7 +181,7 @@ async fn check_cluster(release: &str) {
     expect("results", &transcript.results, async || contents::results(&endpoints).await).await;
     for node in 1..=3 {
         cluster.terminate(node);
-        expect_formats(release, &used_formats(&cluster.directory(node)));
+        expect_formats(&used_formats(&cluster.directory(node)));
     }
 }
 
@@ -199,7 +200,7 @@ async fn check_level3(release: &str) {
     expect("results", &transcript.results, results).await;
     level3::resume(&endpoints).await;
     stop(broker, &data);
-    expect_formats(release, &used_formats(&data));
+    expect_formats(&used_formats(&data));
     let _broker = start();
     expect("results after a stop", &transcript.results, results).await;
 }

@@ -13,6 +13,7 @@ use leat_client::{Consumer, ConsumerRecord, Error, IsolationLevel, Producer, Pro
 use leat_tests::wait::wait_until_async;
 use tokio::task::JoinHandle;
 
+use super::archive;
 use super::contents::{self, Endpoints};
 use crate::cluster::history::Load;
 use crate::cluster::{create, wait_in_sync};
@@ -41,10 +42,32 @@ async fn a_rolling_restart_causes_no_errors_in_any_client_type() {
 
 /// The feature level is not raised, so that the upgrade can be rolled back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binary of an earlier release: `just upgrade`"]
-async fn upgrade_and_rollback_cause_no_client_errors() {
-    let from = PathBuf::from(env::var_os(FROM_BINARY_ENV).expect("the earlier release's binary"));
+#[ignore = "needs the binary of the previous release: `just upgrade`"]
+async fn previous_binary_upgrades_and_rolls_back_without_client_errors() {
+    let from = previous_binary();
     rolling_upgrade(&[&from, leat(), &from, leat()]).await;
+}
+
+/// `just upgrade` runs the ignored tests whose names start with `previous_binary`.
+pub(crate) fn previous_binary() -> PathBuf {
+    env::var_os(FROM_BINARY_ENV).expect("the previous release's binary").into()
+}
+
+/// Starts three brokers of the previous release at feature level 4.
+pub(crate) fn start_at_level_4(settings: &[String]) -> Cluster {
+    // Unlike data of level 4, that of an earlier level does not look like a copy once it is unpacked.
+    let mut cluster = Cluster::builder(3).directory(archive::unpack("b81221a", "three")).set(settings).build();
+    cluster.leat = previous_binary();
+    cluster.restart_all();
+    cluster.cli(1, "cluster upgrade --level 4 --execute").ok();
+    cluster
+}
+
+/// Stops all three brokers, and starts these with this release.
+pub(crate) fn upgrade_offline(cluster: &mut Cluster, nodes: &[usize]) {
+    (1..=3).for_each(|node| cluster.terminate(node));
+    leat().clone_into(&mut cluster.leat);
+    cluster.restart_nodes(nodes);
 }
 
 /// Starts three brokers with the first binary, then rolls to each of the others under load.

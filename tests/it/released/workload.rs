@@ -93,7 +93,7 @@ pub(super) async fn check_killed<W: Workload>(release: &str) {
     back_up(&endpoints);
     expect("results after a stop", &transcript.results, results).await;
     stop(broker, &data);
-    expect_formats(release, &(&used_formats(&data) | &used_store_formats(&directory.join("store"))));
+    expect_formats(&(&used_formats(&data) | &used_store_formats(&directory.join("store"))));
 }
 
 pub(super) async fn check_restore_point<W: Workload>(release: &str) {
@@ -107,7 +107,7 @@ pub(super) async fn check_restore_point<W: Workload>(release: &str) {
     endpoints.execute(&transcript.statements).await;
     expect("results", &kept(transcript.results), async || kept(workload.results(&endpoints).await)).await;
     stop(broker, &data);
-    expect_formats(release, &used_formats(&data));
+    expect_formats(&used_formats(&data));
 }
 
 /// The definitions that are stored when the feature level rises give the release's results, also in a

@@ -8,11 +8,11 @@ use leat_client::{Consumer, IsolationLevel, Producer, ProducerRecord, Start};
 use leat_protocol::ErrorCode;
 use leat_protocol::records::Compression;
 
-use super::fixture::{Bucket, alter, at_leader, delete_records, files_below, has_first_segment, problem, run_leat};
+use super::fixture::{Bucket, alter, at_leader, delete_records, files_below, has_first_segment, problem};
 use crate::harness::{
     Cluster, Partition, create_topic, keyed_batch, next_records, now_ms, skip_unless_leat, wait_until,
 };
-use crate::released::archive;
+use crate::released::upgrade::{start_at_level_4, upgrade_offline};
 
 const TOPIC: &str = "changelog";
 const TRANSACTIONS: u64 = 100;
@@ -81,7 +81,8 @@ fn compact_followers(cluster: &mut Cluster, leader: usize, partition: &mut Parti
     let followers: Vec<usize> = (1..=3).filter(|node| *node != leader).collect();
     for &node in &followers {
         cluster.terminate(node);
-        cluster.launch_command(node, cluster.command(node).args(["--set", "log.cleaner.backoff.ms=50"]));
+        let compacts = ["--set", "log.cleaner.enable=true", "--set", "log.cleaner.backoff.ms=50"];
+        cluster.launch_command(node, cluster.command(node).args(compacts));
         cluster.wait_until_serving();
     }
     wait_until("the followers have compacted", || {
@@ -112,15 +113,12 @@ async fn replicas_forget_the_aborted_transactions_that_all_have_compacted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn aborted_records_stay_hidden_in_chunks_from_a_replica_that_had_not_compacted_them() {
-    if skip_unless_leat("aborted_records_stay_hidden_in_chunks_from_a_replica_that_had_not_compacted_them") {
-        return;
-    }
+#[ignore = "needs the binary of the previous release: `just upgrade`"]
+async fn previous_binary_uploads_aborted_records_at_level_4_that_stay_hidden() {
     let bucket = Bucket::new();
     // From level 5, the leader would not upload them.
-    let settings = bucket.settings(&[NEVER_COMPACTS, "transaction.state.log.num.partitions=1"]);
-    let mut cluster = Cluster::builder(3).directory(archive::unpack("b81221a", "three")).set(&settings).start();
-    run_leat(&cluster, "cluster upgrade --level 4 --execute").ok();
+    let settings = bucket.settings(&["log.cleaner.enable=false", "transaction.state.log.num.partitions=1"]);
+    let mut cluster = start_at_level_4(&settings);
     let (leader, mut partition) = write_transactions(&cluster).await;
     let followers = compact_followers(&mut cluster, leader, &mut partition);
 
@@ -130,7 +128,7 @@ async fn aborted_records_stay_hidden_in_chunks_from_a_replica_that_had_not_compa
         roll(&mut partition);
         followers.iter().all(|node| !has_first_segment(&cluster, *node, TOPIC))
     });
-    cluster.terminate(leader);
+    upgrade_offline(&mut cluster, &followers);
     assert_only_committed_records_are_read(cluster.address(followers[0])).await;
 }
 

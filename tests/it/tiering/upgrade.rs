@@ -6,19 +6,18 @@ use leat_protocol::ErrorCode;
 
 use super::damage::{KEEP_LOCAL, flip_bit};
 use super::fixture::{
-    Bucket, EARLIEST, alter, assert_values, files_in, files_with, fill, problem, replicated_topic, run_leat,
+    Bucket, EARLIEST, alter, assert_values, at_leader, files_in, files_with, fill, problem, replicated_topic, run_leat,
     wait_until_only_remote, wait_until_uploaded,
 };
 use super::ownership::{NOT_OWNED, WRONG_STORE};
-use crate::harness::{Cluster, wait_until};
-use crate::released::archive;
+use crate::harness::wait_until;
+use crate::released::upgrade::{start_at_level_4, upgrade_offline};
 
 #[test]
-fn a_cluster_disables_tiering_at_level_4_and_owns_its_store_at_level_5() {
+#[ignore = "needs the binary of the previous release: `just upgrade`"]
+fn previous_binary_disables_tiering_at_level_4_and_the_upgrade_completes_that() {
     let bucket = Bucket::new();
-    // Unlike data of level 4, that of an earlier level does not look like a copy once it is unpacked.
-    let cluster = Cluster::builder(3).directory(archive::unpack("b81221a", "three")).set(&bucket.settings(&[])).start();
-    run_leat(&cluster, "cluster upgrade --level 4 --execute").ok();
+    let mut cluster = start_at_level_4(&bucket.settings(&[]));
     let (mut kept, mut ended) =
         (replicated_topic(&cluster, "kept", KEEP_LOCAL).1, replicated_topic(&cluster, "ended", &[]).1);
     let local_start = fill(&mut kept, 5).min(fill(&mut ended, 5));
@@ -39,8 +38,9 @@ fn a_cluster_disables_tiering_at_level_4_and_owns_its_store_at_level_5() {
     assert_eq!(ended.offset_at_leader(EARLIEST), local_start);
     assert_eq!(files_in(&root), [root.join("topics")]);
 
-    run_leat(&cluster, "cluster upgrade --execute").ok();
+    upgrade_offline(&mut cluster, &[1, 2, 3]);
     wait_until("all chunks are deleted", || files_with(&prefix, "chunk").is_empty());
+    let [mut kept, mut ended] = [kept, ended].map(|it| at_leader(&cluster, &it.topic, &[1, 2, 3]).1);
     assert_values(&mut ended, local_start..end);
     wait_until("the store has a generation", || root.join("owner.generation").exists());
     assert!(problem(&cluster, 1, NOT_OWNED).is_none());

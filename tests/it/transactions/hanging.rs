@@ -5,11 +5,9 @@ use serde_json::{Value, json};
 
 use super::offsets::fetch_stable_offset;
 use super::{last_stable_offset, read_committed_values, wait_for_last_stable_offset};
-use crate::features::update_feature_level;
 use crate::harness::{Cluster, Member, Partition, TransactionalProducer, skip_unless_leat, wait_until};
 use crate::http::{get, sample};
 use crate::operator::files::{back_up, delete_partition, restore_partition};
-use crate::released::archive;
 
 pub(super) const STATE_TOPIC: &str = "__transaction_state";
 pub(super) const SETTINGS: [&str; 4] = [
@@ -190,35 +188,6 @@ fn commands_list_describe_and_abort_a_transaction() {
     assert_eq!(producer.end_txn(true), ErrorCode::PRODUCER_FENCED);
     assert!(final_values(&mut partition).is_empty());
     run("abort billing --execute").failed(1);
-}
-
-#[test]
-fn below_level_5_an_operator_aborts_a_hanging_transaction() {
-    if skip_unless_leat("below_level_5_an_operator_aborts_a_hanging_transaction") {
-        return;
-    }
-    let mut cluster = Cluster::of(archive::unpack("be43a59", "three"), 3, &SETTINGS);
-    cluster.restart_all();
-    cluster.cli(1, &format!("topic alter {STATE_TOPIC} --config min.insync.replicas=1")).ok();
-    let (mut partition, mut producer) = place(&cluster);
-    back_up_running(&cluster, 3);
-    producer.send(&mut partition, &["forgotten"]);
-    cluster.kill(3);
-    restore_partition(&cluster, 3, STATE_TOPIC);
-    cluster.restart(3);
-    let list = || cluster.cli(1, "transaction list --hanging --topic orders --json").out;
-    wait_until("it is listed", || list().contains(r#""reason":"unknown""#));
-    cluster.cli(1, "transaction abort --topic orders --partition 0 --start-offset 0 --execute").ok();
-    assert!(final_values(&mut partition).is_empty());
-
-    // A producer continues while its markers change from coordinator epochs to numbers.
-    let mut producer = TransactionalProducer::of(cluster.target(3), "billing");
-    for (value, level) in [("a", 4), ("b", 5), ("c", 5)] {
-        producer.send(&mut partition, &[value]);
-        wait_until("the level", || !update_feature_level(&mut cluster.connect(3), level, false).error_code.is_err());
-        assert_eq!(producer.end_txn(true), ErrorCode::NONE);
-    }
-    assert_eq!(final_values(&mut partition), ["a", "b", "c"]);
 }
 
 #[test]

@@ -56,8 +56,8 @@ def release_binary(release: str) -> str:
     return str(target / "debug/leat")
 
 
-def run_ignored_test(module: str, **env: str) -> int:
-    command = ["cargo", "test", "--quiet", "--workspace", "--test", "it", module, "--", "--ignored", "--nocapture"]
+def run_ignored_test(pattern: str, **env: str) -> int:
+    command = ["cargo", "test", "--quiet", "--workspace", "--test", "it", pattern, "--", "--ignored", "--nocapture"]
     return subprocess.run(command, cwd=ROOT, env=os.environ | env).returncode
 
 
@@ -68,7 +68,7 @@ def main() -> int:
     keep.add_argument("name", metavar="NAME", help="name of the release")
     keep.add_argument("release", metavar="RELEASE", nargs="?", help="default: NAME")
     upgrade = actions.add_parser("upgrade", help="upgrade three brokers under load, roll them back, and upgrade them again")
-    upgrade.add_argument("release", metavar="RELEASE", nargs="?", default=RELEASES[-1], help="the release to upgrade from; default: %(default)s")
+    upgrade.add_argument("release", metavar="RELEASE", nargs="?", default=RELEASES[-1], help="the release to upgrade from, at least 0.4.0; default: %(default)s")
     build = actions.add_parser("build", help="build the release's optimized binary into the user's cache, and print its path")
     build.add_argument("commit", metavar="COMMIT", nargs="?", default=RELEASES[-1], help="a commit or tag; default: %(default)s")
     args = parser.parse_args()
@@ -76,5 +76,5 @@ def main() -> int:
         print(build_optimized(commit_of(args.commit)))
         return 0
     if args.action == "upgrade":
-        return run_ignored_test("released::upgrade::", LEAT_TEST_FROM=release_binary(args.release))
+        return run_ignored_test("::previous_binary_", LEAT_TEST_FROM=release_binary(args.release))
     return run_ignored_test("released::generate::", LEAT_BIN=release_binary(args.release or args.name), LEAT_TEST_RELEASE=args.name)

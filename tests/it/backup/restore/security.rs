@@ -4,11 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use super::{notices, ok};
-use crate::harness::Process;
+use crate::harness::{Process, leat};
 use crate::released::archive;
+use crate::released::upgrade::previous_binary;
 
 /// Secures the broker in `directory/data`, and restores it from `directory/store`.
-fn assert_stays_secured(directory: &Path) {
+fn assert_stays_secured(original_binary: &Path, directory: &Path) {
     let [data, store, restored] = ["data", "store", "restored"].map(|name| directory.join(name));
     fs::create_dir_all(&store).unwrap();
     let url = format!("leat.remote.url={}", store.display());
@@ -19,7 +20,7 @@ fn assert_stays_secured(directory: &Path) {
     ];
     let as_ann = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=SCRAM-SHA-256 -X sasl.username=ann \
                   -X sasl.password=a-long-password";
-    let original = Process::start(&data, "127.0.0.1:0", &secured);
+    let original = Process::start_with_binary(original_binary, &data, "127.0.0.1:0", &secured);
     ok(&original.target.bootstrap(), &format!("backup {as_ann}"));
     original.kill();
 
@@ -36,10 +37,11 @@ fn assert_stays_secured(directory: &Path) {
 
 #[test]
 fn a_restored_broker_does_not_start_open() {
-    assert_stays_secured(tempfile::tempdir().unwrap().path());
+    assert_stays_secured(leat(), tempfile::tempdir().unwrap().path());
 }
 
 #[test]
-fn a_broker_that_is_restored_at_feature_level_4_does_not_start_open() {
-    assert_stays_secured(archive::unpack("be43a59", "level4").path());
+#[ignore = "needs the binary of the previous release: `just upgrade`"]
+fn previous_binary_backs_up_at_level_4_and_the_restored_broker_does_not_start_open() {
+    assert_stays_secured(&previous_binary(), archive::unpack("be43a59", "level4").path());
 }

@@ -46,16 +46,14 @@ fn a_cluster_of_an_earlier_release_shrinks_and_is_then_upgraded() {
     operator.run("leat cluster up").ok();
     operator.run("leat cluster health --wait 120").ok();
     let level = |operator: &Operator| operator.json("leat cluster describe")["feature_level"].as_u64().unwrap();
-    assert!(level(&operator) < 4);
-    let error = operator.run("leat cluster decommission 3 --allow-fewer-replicas --execute").failed(1);
-    assert!(error.contains("leat cluster upgrade"), "{error}");
+    assert_eq!(level(&operator), 5);
     operator.run("leat cluster remove 3").ok();
 
     let mut upgrade = page::steps(RESTART).into_iter().filter(|step| step.command.contains("upgrade"));
     assert!(operator.perform(&upgrade.next().unwrap()).contains("Nothing was changed"));
-    assert!(level(&operator) < 4);
+    assert_eq!(level(&operator), 5);
     operator.perform(&upgrade.next().unwrap());
-    wait_until("the level is raised", || level(&operator) >= 4);
+    wait_until("the level is raised", || level(&operator) > 5);
     assert_eq!(operator.json("leat cluster balance")["balancer"]["state"], "off");
 
     // Unlike `remove`, `decommission` leaves the node in the cluster's directory.
