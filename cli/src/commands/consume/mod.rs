@@ -3,6 +3,7 @@
 //! Without `--group` it joins no consumer group and leaves no state on the broker.
 
 mod group;
+mod tail;
 
 use crate::records::consume::{Printer, Style};
 use crate::records::decode::Decoder;
@@ -120,7 +121,13 @@ async fn consume(args: Args) -> Result<()> {
         None => None,
     };
     consumer.assign(&partitions).await?;
-    consumer.seek_all(start_position(args.from)).await?;
+    match args.from {
+        // As an end, `-N` counts offsets, so the start must do the same.
+        Position::Last(count @ 1..=tail::RECORDS_MAX) if !matches!(until, Some(Position::Last(_))) => {
+            tail::seek(&consumer, &partitions, count).await?
+        }
+        position => consumer.seek_all(start_position(position)).await?,
+    }
     let bounded = ends.is_some();
     printer.end_offsets = ends.into_iter().flatten().collect();
     printer.write_assigned(&consumer, bounded).await?;
