@@ -88,3 +88,33 @@ async fn one_batch_has_no_marker_and_keeps_its_timestamps() {
     }
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_transaction_succeeds_while_a_broker_is_down() {
+    if skip_unless_leat("the_first_transaction_succeeds_while_a_broker_is_down") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &["transaction.state.log.num.partitions=3"]);
+    let mut sql = Sql::new(cluster.http_address(1));
+    sql.execute(&stream(3)).await.expect("a stream");
+    cluster.terminate(3);
+    sql.execute(SIX_ROWS).await.expect("the rows are written");
+    assert_eq!(Fixture::rows_of(&mut sql, "SELECT SUM(n) FROM s;").await, [[json!(21)]]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the binary of the previous release: `just upgrade`"]
+async fn previous_binary_leads_partitions_and_stores_inserted_rows_of_any_time() {
+    let mut cluster = Cluster::builder(3).set(&["transaction.state.log.num.partitions=3"]).build();
+    let current = std::mem::replace(&mut cluster.leat, crate::released::upgrade::previous_binary());
+    cluster.restart_all();
+    cluster.terminate(1);
+    cluster.leat = current;
+    cluster.restart(1);
+    let future = "INSERT INTO s (n, ROWTIME) VALUES (7, 4102444800000), (8, 4102444800000), (9, 4102444800000);";
+    Sql::new(cluster.http_address(1)).execute(&(stream(1) + SIX_ROWS + future)).await.expect("the rows are written");
+    for node in [1, 2] {
+        let rows = Fixture::rows_of(&mut Sql::new(cluster.http_address(node)), "SELECT SUM(n) FROM s;").await;
+        assert_eq!(rows, [[json!(45)]]);
+    }
+}

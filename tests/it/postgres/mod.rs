@@ -7,6 +7,7 @@ pub(crate) mod client;
 mod copy;
 mod cursors;
 mod fuzz;
+mod inserts;
 mod interruptions;
 mod lookups;
 mod protocol;

@@ -515,3 +515,25 @@ async fn the_owner_of_a_pipeline_needs_its_internal_topic_for_as_long_as_it_runs
     fixture.admin.close().await;
     fixture.broker.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_insert_into_several_partitions_needs_only_the_permission_to_write() {
+    if skip_unless_leat("an_insert_into_several_partitions_needs_only_the_permission_to_write") {
+        return;
+    }
+    let fixture = Fixture::start().await;
+    let (mut admin, mut user, insert) =
+        (fixture.sql("admin"), fixture.sql("ann"), "INSERT INTO s VALUES (1), (2), (3)");
+    admin
+        .execute("CREATE STREAM s (n INT) WITH (kafka_topic='s', value_format='JSON', partitions=3)")
+        .await
+        .expect("a stream");
+    let write = acl_for_ann(AclOperation::Write, "s");
+    fixture.allow(std::slice::from_ref(&write)).await;
+    user.execute(insert).await.expect("the rows are written");
+    fixture.revoke(&write).await;
+    fixture.allow(&[acl_for_ann(AclOperation::Read, "s")]).await;
+    assert!(rejection(&mut user, insert).await.contains("not authorized"));
+    assert_eq!(rows(&mut user, "SELECT SUM(n) FROM s").await, [[json!(6)]]);
+    fixture.broker.stop();
+}
