@@ -62,7 +62,7 @@ impl Harness {
                 partition: record.partition.unwrap_or_default(),
                 offset: 0,
             };
-            let mut reject = |reason: &str| {
+            let mut reject = |reason: leat_values::expr::EvalError| {
                 rejections.push(key_rejection(
                     &pull.table.topic,
                     input.partition,
@@ -72,9 +72,11 @@ impl Harness {
             };
             decoder.warnings().next_record();
             match pull.read(&mut decoder, &input).map(|row| row.map(|row| project(pull, &row))) {
-                Ok(Some(Err(reason))) if pull.skips_errors || pull.fatal_rows == FatalRows::All => reject(&reason),
+                Ok(Some(Err(reason))) if pull.skips_errors || pull.fatal_rows == FatalRows::All => {
+                    reject(leat_values::expr::EvalError::new(reason))
+                }
                 Ok(row) => rows.extend(row.transpose()?),
-                Err(reason) => reject(&reason.0),
+                Err(reason) => reject(reason),
             }
         }
         self.report_dropped(&rejections.iter().collect::<Vec<_>>(), pull.fatal_rows)?;

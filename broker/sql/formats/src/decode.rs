@@ -261,13 +261,13 @@ impl Decoder {
     pub fn decode(&mut self, record: &RecordInput<'_>, row: &mut Vec<Value>) -> Result<(), DecodeError> {
         let value = record
             .value
-            .ok_or_else(|| DecodeError("the value is null, which is not a valid row of a stream".to_owned()))?;
+            .ok_or_else(|| DecodeError::new("the value is null, which is not a valid row of a stream".to_owned()))?;
         self.decode_without_value(record, row)?;
         self.decode_value(record, value, row)
     }
 
     fn decode_value(&mut self, record: &RecordInput<'_>, value: &[u8], row: &mut [Value]) -> Result<(), DecodeError> {
-        let invalid = || DecodeError("the value: it is no change event with a row in 'after'".to_owned());
+        let invalid = || DecodeError::unreadable("value", "it is no change event with a row in 'after'");
         let value = if self.reads_after_image { after_image(value).ok_or_else(invalid)? } else { value };
         self.value.decode(record, value, self.options, &mut self.buffer, row)
     }
@@ -285,7 +285,9 @@ impl Decoder {
     /// The record is not a valid row.
     pub fn decode_table(&mut self, record: &RecordInput<'_>, row: &mut Vec<Value>) -> Result<bool, DecodeError> {
         if record.key.is_none() {
-            return Err(DecodeError("the key is null, but a table's rows are identified by their keys".to_owned()));
+            return Err(DecodeError::new(
+                "the key is null, but a table's rows are identified by their keys".to_owned(),
+            ));
         }
         self.decode_without_value(record, row)?;
         match record.value {
@@ -350,7 +352,7 @@ impl WindowDecoder {
         options: ReadOptions,
         row: &mut [Value],
     ) -> Result<Option<&'a [u8]>, DecodeError> {
-        let in_key = |reason: FormatError| DecodeError(format!("the key: {reason}"));
+        let in_key = |reason: FormatError| reason.in_part("key");
         if windowed_key::is_json_object(key) {
             return json::read_key(key, &self.json_key, options, row).map(|()| None).map_err(in_key);
         }
@@ -445,7 +447,7 @@ impl KeyOrValueDecoder {
             Format::Kafka => kafka::read(bytes, &self.fields, row),
             Format::None => Ok(()),
         };
-        result.map_err(|reason| DecodeError(format!("the {}: {reason}", self.label)))
+        result.map_err(|reason| reason.in_part(self.label))
     }
 
     fn decode_json(&self, bytes: &[u8], options: ReadOptions, row: &mut [Value]) -> Result<(), FormatError> {
@@ -513,5 +515,5 @@ fn metadata_column(record: &RecordInput<'_>, origin: &ColumnOrigin, data_type: &
 }
 
 fn decode_header(name: &str, value: &[u8], data_type: &Type) -> Result<Value, DecodeError> {
-    kafka::read_primitive(value, data_type).map_err(|reason| DecodeError(format!("the header '{name}': {reason}")))
+    kafka::read_primitive(value, data_type).map_err(|reason| DecodeError::new(format!("the header '{name}': {reason}")))
 }

@@ -37,11 +37,10 @@ pub(super) fn read(
                     }
                     None if options.null_on_error => Value::Null,
                     None => {
-                        return Err(FormatError::FieldType {
-                            name: field.name.clone(),
-                            of: field.data_type.clone(),
-                            part: part.into_owned(),
-                        });
+                        return Err(FormatError::field_type(
+                            &field.name,
+                            format!("expected {}, found '{}'", field.data_type, part),
+                        ));
                     }
                 };
             }

@@ -1,6 +1,6 @@
 //! Errors in the bytes of a key, a value or a header.
 
-use leat_values::expr::EvalError;
+use leat_values::expr::{Diagnosis, EvalError};
 use leat_values::value::Type;
 
 /// Why bytes cannot be decoded in their format.
@@ -14,14 +14,13 @@ pub(super) enum FormatError {
     TextAfterQuote,
     #[error("there are only {place} fields")]
     TooFewFields { place: usize },
-    #[error("field '{}': expected {}, found '{part}'", .name, .of)]
-    FieldType { name: String, of: Type, part: String },
+    /// The JSON parser's error also has the position in the record.
+    #[error("{}", .json.as_ref().map_or_else(|| format!("field '{column}': {mismatch}"), ToString::to_string))]
+    FieldType { column: String, mismatch: String, json: Option<serde_json::Error> },
     #[error("expected {of}, found {} bytes", .length)]
     Length { of: Type, length: usize },
     #[error("expected {of}, found invalid UTF-8")]
     NotAString { of: Type },
-    #[error("field '{}': {why}", .name)]
-    InField { name: String, why: Box<FormatError> },
     #[error("it is too short to end in a window")]
     NoWindow,
     #[error(transparent)]
@@ -34,28 +33,43 @@ pub(super) enum FormatError {
 /// reason.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct DecodeError(pub String);
+pub struct DecodeError(pub String, pub Box<Diagnosis>);
 
 impl DecodeError {
-    /// If a reason says that a value does not fit its column: the column, and what was expected and
-    /// found. It takes the text, because that is all that the side output of a record has.
-    pub fn type_mismatch(reason: &str) -> Option<(&str, &str)> {
-        let field = reason.strip_prefix("the value: field '").or_else(|| reason.strip_prefix("the key: field '"))?;
-        let (column, mismatch) = field.split_once("': ")?;
-        // The JSON parser appends its position in the record.
-        let mismatch = mismatch.rsplit_once(" at line ").map_or(mismatch, |(mismatch, _)| mismatch);
-        (mismatch.starts_with("expected ") && mismatch.contains(", found ")).then_some((column, mismatch))
+    pub fn new(reason: String) -> DecodeError {
+        DecodeError(reason, Box::default())
+    }
+
+    /// `part` is "key" or "value".
+    pub(super) fn unreadable(part: &str, reason: &str) -> DecodeError {
+        DecodeError(format!("the {part}: {reason}"), Box::new(Diagnosis::Unreadable))
+    }
+}
+
+impl FormatError {
+    /// `part` is "key" or "value".
+    pub(super) fn in_part(self, part: &str) -> DecodeError {
+        let reason = format!("the {part}: {self}");
+        let diagnosis = match self {
+            FormatError::FieldType { column, mismatch, .. } => Diagnosis::TypeMismatch { column, mismatch },
+            _ => Diagnosis::Unreadable,
+        };
+        DecodeError(reason, Box::new(diagnosis))
+    }
+
+    pub(super) fn field_type(column: &str, mismatch: String) -> FormatError {
+        FormatError::FieldType { column: column.to_owned(), mismatch, json: None }
     }
 }
 
 impl From<EvalError> for DecodeError {
-    fn from(EvalError(reason, _): EvalError) -> Self {
-        DecodeError(reason)
+    fn from(EvalError(reason, class): EvalError) -> Self {
+        DecodeError(reason, Box::new(class.diagnosis))
     }
 }
 
 impl From<DecodeError> for EvalError {
-    fn from(DecodeError(reason): DecodeError) -> Self {
-        EvalError::new(reason)
+    fn from(DecodeError(reason, diagnosis): DecodeError) -> Self {
+        EvalError::new(reason).with_diagnosis(*diagnosis)
     }
 }

@@ -88,7 +88,16 @@ pub(super) fn read(
     options: ReadOptions,
     row: &mut [Value],
 ) -> Result<(), FormatError> {
-    read_document(bytes, options, |json, numbers| RowSeed { fields, options, numbers, row }.deserialize(json))
+    let (column, mismatch) = (&Cell::new(0), &Cell::new(None));
+    let result = read_document(bytes, options, |json, numbers| {
+        RowSeed { fields, options, numbers, row, column, mismatch }.deserialize(json)
+    });
+    result.map_err(|error| match (error, mismatch.take()) {
+        (FormatError::Json(error), Some(mismatch)) if !options.null_on_error => {
+            FormatError::FieldType { column: fields.fields[column.get()].name.clone(), mismatch, json: Some(error) }
+        }
+        (error, _) => error,
+    })
 }
 
 /// How numbers are read for STRING and BIGINT columns.
@@ -151,7 +160,8 @@ fn try_read_value(
     dropped_digits: Option<&WarningCounter>,
 ) -> Result<Value, FormatError> {
     read_document(bytes, options, |json, numbers| {
-        ValueSeed { data_type, options, numbers, ignore_case, dropped_digits }.deserialize(json)
+        ValueSeed { data_type, options, numbers, ignore_case, dropped_digits, mismatch: &Cell::new(None) }
+            .deserialize(json)
     })
 }
 
@@ -241,6 +251,9 @@ struct RowSeed<'a> {
     options: ReadOptions,
     numbers: Numbers<'a>,
     row: &'a mut [Value],
+    /// The index of the field that is being read.
+    column: &'a Cell<usize>,
+    mismatch: &'a Cell<Option<String>>,
 }
 
 impl<'de> DeserializeSeed<'de> for RowSeed<'_> {
@@ -268,7 +281,15 @@ impl<'de> Visitor<'de> for RowSeed<'_> {
             let field = &self.fields.fields[index];
             let (options, numbers, ignore_case) = (self.options, self.numbers, self.fields.ignore_case);
             let dropped_digits = field.dropped_digits.as_ref();
-            let seed = ValueSeed { data_type: &field.data_type, options, numbers, ignore_case, dropped_digits };
+            let seed = ValueSeed {
+                data_type: &field.data_type,
+                options,
+                numbers,
+                ignore_case,
+                dropped_digits,
+                mismatch: self.mismatch,
+            };
+            self.column.set(index);
             self.row[field.row_index] = map
                 .next_value_seed(seed)
                 .map_err(|error| de::Error::custom(format_args!("field '{}': {error}", field.name)))?;
@@ -308,6 +329,8 @@ struct ValueSeed<'a> {
     numbers: Numbers<'a>,
     ignore_case: bool,
     dropped_digits: Option<&'a WarningCounter>,
+    /// Gets what was expected and found, since an error of serde is only a text.
+    mismatch: &'a Cell<Option<String>>,
 }
 
 impl<'a> ValueSeed<'a> {
@@ -369,7 +392,10 @@ impl<'a> ValueSeed<'a> {
     }
 
     fn type_error<E: de::Error>(&self, actual: &str) -> E {
-        E::custom(format_args!("expected {}, found {actual}", self.data_type))
+        let mismatch = format!("expected {}, found {actual}", self.data_type);
+        let error = E::custom(&mismatch);
+        self.mismatch.set(Some(mismatch));
+        error
     }
 }
 

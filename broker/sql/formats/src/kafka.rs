@@ -14,7 +14,7 @@ pub(super) fn is_supported(data_type: &Type) -> bool {
 pub(super) fn read(bytes: &[u8], fields: &Projection, row: &mut [Value]) -> Result<(), FormatError> {
     for field in fields.iter() {
         row[field.row_index] = read_primitive(bytes, &field.data_type)
-            .map_err(|reason| FormatError::InField { name: field.name.clone(), why: Box::new(reason) })?;
+            .map_err(|reason| FormatError::field_type(&field.name, reason.to_string()))?;
     }
     Ok(())
 }

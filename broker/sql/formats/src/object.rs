@@ -37,6 +37,6 @@ impl ObjectReader {
     /// # Errors
     /// The bytes are not an object, or a field does not fit its column.
     pub fn read(&self, bytes: &[u8], row: &mut [Value]) -> Result<(), DecodeError> {
-        json::read(bytes, &self.fields, self.options, row).map_err(|error| DecodeError(error.to_string()))
+        json::read(bytes, &self.fields, self.options, row).map_err(|error| DecodeError::new(error.to_string()))
     }
 }

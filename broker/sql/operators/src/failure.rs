@@ -1,10 +1,10 @@
 //! The error of a batch query that would otherwise drop a row.
 
 use crate::stage::{Emission, Target, header};
-use leat_formats::DecodeError;
 use leat_plan::graph::{FatalRows, Graph};
 use leat_protocol::records::Header;
 use leat_values::SqlState;
+use leat_values::expr::{Diagnosis, ErrorClass, EvalError};
 use leat_values::value::{Type, Value};
 
 /// How many characters of a row or key an error shows.
@@ -26,15 +26,21 @@ pub fn side_header<'a>(emission: &'a Emission, name: &str) -> Option<&'a str> {
 }
 
 const STATE_HEADER: &str = "leat.sqlstate";
+const DIAGNOSIS_HEADER: &str = "leat.diagnosis";
 
-/// Whether rejected rows can fail a client's query. Those in topics have no SQLSTATE.
-pub(super) fn reports_states(graph: &Graph) -> bool {
-    graph.sink().is_none() && (graph.is_batch || graph.is_strict)
+/// Whether the rejected rows go to a client's query. Those in topics have no [`class_headers`].
+pub(super) fn reports_classes(graph: &Graph) -> bool {
+    graph.sink().is_none()
 }
 
-/// The header that [`side_state`] reads.
-pub fn state_header(state: SqlState) -> Header {
-    header(STATE_HEADER, state.code())
+/// The headers that [`side_state`] and [`side_diagnosis`] read.
+pub(super) fn class_headers(class: &ErrorClass) -> [Header; 2] {
+    [header(STATE_HEADER, class.state.code()), header(DIAGNOSIS_HEADER, class.diagnosis.encode())]
+}
+
+/// What has gone wrong with a row that a query has rejected.
+pub fn side_diagnosis(emission: &Emission) -> Diagnosis {
+    side_header(emission, DIAGNOSIS_HEADER).map(Diagnosis::decode).unwrap_or_default()
 }
 
 /// The SQLSTATE of a query that fails because of this side output.
@@ -56,16 +62,15 @@ pub fn query_failure(fatal_rows: FatalRows, emission: &Emission) -> Option<Strin
 }
 
 /// The side output for the row of a key that a pull query rejects.
-pub fn key_rejection(topic: &str, partition: i32, key: &[u8], reason: &str) -> Emission {
-    let headers = vec![header("leat.reason", reason), header("leat.topic", topic), header("leat.partition", partition)];
+pub fn key_rejection(topic: &str, partition: i32, key: &[u8], EvalError(reason, class): EvalError) -> Emission {
+    let mut headers =
+        vec![header("leat.reason", reason), header("leat.topic", topic), header("leat.partition", partition)];
+    headers.extend(class_headers(&class));
     Emission { target: Target::Rejected, timestamp: 0, key: Some(key.to_vec()), value: Some(Vec::new()), headers }
 }
 
 /// Names the cause, the row and the remedy of a side output. `None` for a result, and for a tombstone,
 /// which has no row to lose.
-///
-/// Only the wording depends on the text of the reason. A rejection that was held in state or sent by
-/// another broker has just that text and a SQLSTATE, which is too coarse to choose a remedy.
 fn describe(emission: &Emission) -> Option<String> {
     let header = |name: &str| side_header(emission, name);
     let reason = match emission.target {
@@ -74,7 +79,7 @@ fn describe(emission: &Emission) -> Option<String> {
         Target::Merge(_) | Target::Output(_) => return None,
     };
     let value = emission.value.as_deref()?;
-    let is_aggregate_overflow = reason.starts_with("the result of ") && reason.contains(" is out of range for ");
+    let diagnosis = side_diagnosis(emission);
     let row = match (header("leat.topic").zip(header("leat.partition")), header("leat.offset")) {
         (Some((topic, partition)), Some(offset)) => format!("topic {topic}, partition {partition}, offset {offset}"),
         (Some((topic, partition)), None) => {
@@ -85,7 +90,7 @@ fn describe(emission: &Emission) -> Option<String> {
                 .iter()
                 .fold(String::from_utf8_lossy(value).into_owned(), |json, field| json.replace(field, ""));
             // Internal values follow the key of the group, or the outer row of the subquery.
-            let hides_aggregates = is_aggregate_overflow || violates_cardinality(emission);
+            let hides_aggregates = diagnosis == Diagnosis::AggregateOverflow || violates_cardinality(emission);
             match json.split_once(r#""aggregate_0":"#).filter(|_| hides_aggregates) {
                 Some(("{", _)) => return Some(reason.to_owned()),
                 Some((outer, _)) => format!("the row {}}}", shown(outer.trim_end_matches(',').as_bytes())),
@@ -93,21 +98,19 @@ fn describe(emission: &Emission) -> Option<String> {
             }
         }
     };
-    // The reason of any but the first source starts with its name.
-    let decode_error = ["the value: ", "the key: "].into_iter().find_map(|part| Some(&reason[reason.find(part)?..]));
-    let (reason, remedy) = match decode_error.and_then(DecodeError::type_mismatch) {
-        Some((column, mismatch)) => (
+    let (reason, remedy) = match diagnosis {
+        Diagnosis::TypeMismatch { column, mismatch } => (
             format!("column '{column}': {mismatch}"),
             "Declare the column as STRING (SHOW CREATE prints the statement to edit) and use TRY_CAST",
         ),
-        None if decode_error.is_some() => {
+        Diagnosis::Unreadable => {
             (reason.to_owned(), "Declare a format and types that fit, and convert values with TRY_CAST")
         }
-        None if is_aggregate_overflow => return Some(format!("{reason} ({row})")),
-        None if let Some((cause, remedy)) = reason.split_once("; use ") => {
-            return Some(format!("{cause} ({row}); use {remedy}"));
+        Diagnosis::AggregateOverflow => return Some(format!("{reason} ({row})")),
+        Diagnosis::Remedy { cause, remedy } => return Some(format!("{cause} ({row}); {remedy}")),
+        Diagnosis::Expression => {
+            (reason.to_owned(), "Use TRY_CAST or NULLIF to get null instead, exclude the row with WHERE")
         }
-        None => (reason.to_owned(), "Use TRY_CAST or NULLIF to get null instead, exclude the row with WHERE"),
     };
     Some(format!("{reason} ({row}). {remedy}, or SET 'on.error' = 'skip' to leave out such rows"))
 }

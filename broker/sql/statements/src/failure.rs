@@ -214,7 +214,7 @@ impl From<PlanError> for Failure {
 
 impl From<EvalError> for Failure {
     fn from(error: EvalError) -> Failure {
-        Failure::of_state(error.1, error.0)
+        Failure::of_state(error.1.state, error.0)
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use leat_formats::DecodeError;
 use leat_planner::notice::{Code, Notice};
+use leat_values::expr::Diagnosis;
 
 /// The maximum number of columns that are counted separately.
 const COLUMNS_MAX: usize = 10;
@@ -29,13 +29,13 @@ struct ColumnMismatches {
 
 impl Rejections {
     /// Counts a record. `position` is its partition and offset.
-    pub(crate) fn add(&mut self, reason: &str, position: Option<(&str, &str)>) {
+    pub(crate) fn add(&mut self, reason: &str, diagnosis: Diagnosis, position: Option<(&str, &str)>) {
         let with_position = |text: &str| match position {
             Some((partition, offset)) => format!("{text} (partition {partition}, offset {offset})"),
             None => text.to_owned(),
         };
         self.count += 1;
-        let Some((name, mismatch)) = DecodeError::type_mismatch(reason) else {
+        let Diagnosis::TypeMismatch { column: name, mismatch } = diagnosis else {
             self.first.get_or_insert_with(|| with_position(reason));
             return;
         };
@@ -43,7 +43,7 @@ impl Rejections {
         if let Some(column) = self.columns.iter_mut().find(|column| column.name == name) {
             column.count += 1;
         } else if self.columns.len() < COLUMNS_MAX {
-            self.columns.push(ColumnMismatches { name: name.to_owned(), count: 1, first: with_position(mismatch) });
+            self.columns.push(ColumnMismatches { name, count: 1, first: with_position(&mismatch) });
         }
     }
 
@@ -78,14 +78,14 @@ mod tests {
     fn each_column_has_its_count_and_first_value() {
         let mut rejections = Rejections::default();
         assert_eq!(rejections.notice(), None);
-        rejections.add("the event time is null", Some(("0", "3")));
+        rejections.add("the event time is null", Diagnosis::Expression, Some(("0", "3")));
         assert_eq!(
             rejections.notice().unwrap().message,
             "1 record was rejected: the event time is null (partition 0, offset 3)."
         );
         for (column, offset) in [("a", "4"), ("b", "5"), ("a", "6")] {
-            let reason = format!("the value: field '{column}': expected BIGINT, found an array at line 1 column 7");
-            rejections.add(&reason, Some(("0", offset)));
+            let (column, mismatch) = (column.to_owned(), "expected BIGINT, found an array".to_owned());
+            rejections.add("", Diagnosis::TypeMismatch { column, mismatch }, Some(("0", offset)));
         }
         let expected = format!(
             "4 records were rejected; the first: the event time is null (partition 0, offset 3). \

@@ -77,7 +77,7 @@ pub(crate) fn decode(bytes: &[u8], pg_type: PgType, format: Format, style: &Styl
 }
 
 fn failure(error: EvalError) -> Failure {
-    Failure::of_state(error.1, error.0)
+    Failure::of_state(error.1.state, error.0)
 }
 
 /// Clients in C would silently cut a string at a NUL.

@@ -88,7 +88,7 @@ impl EnvelopeReader {
     }
 
     pub(super) fn split(&self, record: &[Value]) -> Result<Change, DecodeError> {
-        let invalid = |reason: &str| Err(DecodeError(format!("the value: {reason}")));
+        let invalid = |reason: &str| Err(DecodeError::unreadable("value", reason));
         let fields = match &record[self.first_field..] {
             [Value::Struct(payload)] => &payload[..],
             fields => fields,

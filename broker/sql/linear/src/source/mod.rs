@@ -377,7 +377,7 @@ impl SourceStage {
         let plan = self.plan.clone();
         let time = match self.event_time(&plan, record, row) {
             Ok(time) => time,
-            Err(DecodeError(reason)) => {
+            Err(DecodeError(reason, _)) => {
                 self.reject(record, &reason, out);
                 return Ok(());
             }
@@ -416,14 +416,17 @@ impl SourceStage {
             None => self.timestamp(record),
             Some(expr) => {
                 let time = expr.eval_with(row, &self.failures)?;
-                time.as_int().ok_or_else(|| DecodeError("the event time is null".to_owned()))?
+                time.as_int().ok_or_else(|| DecodeError::new("the event time is null".to_owned()))?
             }
         };
         if plan.source.min_event_time_ms.is_some_and(|earliest| time < earliest) {
-            return Err(DecodeError(format!("the event time {time} is before 1970")));
+            return Err(DecodeError::new(format!("the event time {time} is before 1970")));
         }
         if self.clock.is_too_far_ahead(time, &self.policy) {
-            return Err(DecodeError(format!("the event time {time} is too far ahead of {}", self.clock.wall_ms())));
+            return Err(DecodeError::new(format!(
+                "the event time {time} is too far ahead of {}",
+                self.clock.wall_ms()
+            )));
         }
         Ok(time)
     }

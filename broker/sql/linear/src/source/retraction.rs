@@ -60,7 +60,7 @@ impl SourceStage {
         });
         let result = match decoded {
             // The record cannot be decoded, so the key's previous row stays in effect.
-            Err(DecodeError(reason)) => {
+            Err(DecodeError(reason, _)) => {
                 self.reject(record, &reason, out);
                 Ok(())
             }

@@ -40,7 +40,7 @@ use self::scan::ScanInput;
 pub use self::scan_decoder::{DecodedEntry, ScanDecoder};
 pub use self::upgrade::StageUpgrade;
 use super::side_outputs::{Cause, OUTPUT_PORT, PAIR_PORT, SideOutputs, SideRow};
-use crate::failure::state_header;
+use crate::failure::{class_headers, reports_classes};
 use crate::stage::{Emission, StageError, Target, TickDemand, batch_bytes, emission_bytes, header};
 
 /// [`GraphStage::run`] pauses after this many bytes of emissions, or this many calls to operators.
@@ -513,7 +513,9 @@ fn side_emission(graph: &Graph, node: NodeId, side_row: SideRow) -> Result<Emiss
     let (target, headers) = match side_row.cause {
         Cause::Rejected(reason) => {
             let mut headers = vec![header("leat.reason", reason.0)];
-            headers.extend(super::failure::reports_states(graph).then(|| state_header(reason.1)));
+            if reports_classes(graph) {
+                headers.extend(class_headers(&reason.1));
+            }
             (Target::Rejected, headers)
         }
         Cause::Late { time, watermark, windows, .. } => {

@@ -10,7 +10,7 @@ use leat_rows::Batch;
 use leat_state::Store;
 
 use super::rejected_upserts::RejectedUpserts;
-use crate::failure::{reports_states, state_header};
+use crate::failure::{class_headers, reports_classes};
 use crate::side_outputs::Cause;
 use crate::stage::{Emission, SourceCounts, StageError, side_output};
 
@@ -44,7 +44,7 @@ pub(super) struct Outcomes {
     partition: i32,
     /// A record goes to a side topic once for each of its rows, instead of at most once.
     reports_each_row: bool,
-    reports_states: bool,
+    reports_classes: bool,
     /// The records, positioned at the first of them, and the first offset that counts.
     records: Option<(RecordIter, i64)>,
     flags: Vec<Flags>,
@@ -59,7 +59,7 @@ impl Outcomes {
         Outcomes {
             partition,
             reports_each_row: graph.is_lowered,
-            reports_states: reports_states(graph),
+            reports_classes: reports_classes(graph),
             records: None,
             flags: Vec::new(),
             reports: Vec::new(),
@@ -174,7 +174,9 @@ impl Outcomes {
                 out.push(match cause {
                     Cause::Rejected(reason) => {
                         let mut emission = side_output::rejected(&record, self.partition, &reason.0);
-                        emission.headers.extend(self.reports_states.then(|| state_header(reason.1)));
+                        if self.reports_classes {
+                            emission.headers.extend(class_headers(&reason.1));
+                        }
                         emission
                     }
                     Cause::Late { time, watermark, mut windows, .. } => {

@@ -19,7 +19,7 @@ use leat_values::expr::{EvalError, Expr};
 use leat_values::value::Value;
 
 use super::{GraphStage, Input};
-use crate::failure::state_header;
+use crate::failure::class_headers;
 use crate::operators::Version;
 use crate::stage::{Emission, StageError, Target, header};
 
@@ -192,14 +192,14 @@ impl GraphStage {
             {
                 continue;
             }
-            let EvalError(reason, state) = EvalError::decode(reader.take(reader.remaining())?);
-            let headers = vec![
+            let EvalError(reason, class) = EvalError::decode(reader.take(reader.remaining())?);
+            let mut headers = vec![
                 header("leat.reason", reason),
-                state_header(state),
                 header("leat.topic", topic.as_str()),
                 header("leat.partition", partition),
                 header("leat.offset", offset),
             ];
+            headers.extend(class_headers(&class));
             out.push(Emission { target: Target::Rejected, timestamp: 0, key: None, value: Some(Vec::new()), headers });
         }
         Ok(!page.is_empty())

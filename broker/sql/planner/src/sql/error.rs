@@ -67,7 +67,8 @@ impl Error {
     }
 
     /// The error of a constant.
-    pub fn evaluating(location: Location, EvalError(message, state): EvalError) -> Error {
+    pub fn evaluating(location: Location, EvalError(message, class): EvalError) -> Error {
+        let state = class.state;
         Error::of(state, location, message)
     }
 

@@ -7,7 +7,7 @@
 
 use leat_formats::{Decoder, RecordInput};
 use leat_operators::stage::{Emission, StageError, Target};
-use leat_operators::{key_rejection, state_header, upsert_rank};
+use leat_operators::{key_rejection, upsert_rank};
 use leat_plan::graph::FatalRows;
 use leat_plan::{ColumnOrigin, Format};
 use leat_planner::compile::{Definition, Pull};
@@ -132,12 +132,7 @@ impl<'a> Version<'a> {
                 let value = Some(self.body.to_vec());
                 Emission { target: Target::Output(0), timestamp: 0, key: None, value, headers: Vec::new() }
             }
-            REJECTED => {
-                let EvalError(reason, state) = EvalError::decode(self.body);
-                let mut rejection = key_rejection(&pull.table.topic, self.partition, self.key, &reason);
-                rejection.headers.push(state_header(state));
-                rejection
-            }
+            REJECTED => key_rejection(&pull.table.topic, self.partition, self.key, EvalError::decode(self.body)),
             _ => return Err(EvalError::decode(self.body).into()),
         });
         Ok(())

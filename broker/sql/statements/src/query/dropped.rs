@@ -67,7 +67,11 @@ impl DroppedRows {
     /// Counts a rejected record. Returns a notice about it if it is the first.
     pub(super) fn add_rejected(&mut self, emission: &Emission) -> Option<Notice> {
         let position = side_header(emission, "leat.partition").zip(side_header(emission, "leat.offset"));
-        self.rejections.add(side_header(emission, "leat.reason").unwrap_or_default(), position);
+        self.rejections.add(
+            side_header(emission, "leat.reason").unwrap_or_default(),
+            leat_operators::side_diagnosis(emission),
+            position,
+        );
         if self.rejections.count() > 1 {
             return None;
         }

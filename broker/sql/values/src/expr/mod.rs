@@ -6,6 +6,7 @@
 
 mod cast;
 mod display;
+mod error;
 mod eval;
 mod failures;
 pub mod function;
@@ -18,6 +19,7 @@ pub mod time;
 
 pub use cast::{CastRules, cast, format_value};
 pub use cast::{format_double, parse_bool, shorten};
+pub use error::{Diagnosis, ErrorClass, EvalError};
 pub use failures::SuppressedFailures;
 pub use function::{CallContext, Function};
 pub use json::JsonPath;
@@ -29,7 +31,6 @@ use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use crate::SqlState;
 use crate::value::{Type, Value};
 
 /// A compiled expression: columns are indexes into the row, functions are resolved, and types are
@@ -185,32 +186,6 @@ impl Comparison {
             Comparison::Gt => order.is_gt(),
             Comparison::GtEq => order.is_ge(),
         }
-    }
-}
-
-/// An error from evaluating an expression; the row is rejected.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct EvalError(pub String, pub SqlState);
-
-impl EvalError {
-    pub fn new(reason: impl Into<String>) -> EvalError {
-        EvalError::of(SqlState::DATA_EXCEPTION, reason)
-    }
-
-    pub fn of(state: SqlState, reason: impl Into<String>) -> EvalError {
-        EvalError(reason.into(), state)
-    }
-
-    /// The form in the temporary state of a query: the code, then the reason.
-    pub fn encode(&self) -> Vec<u8> {
-        [self.1.code(), self.0.as_str()].concat().into_bytes()
-    }
-
-    pub fn decode(bytes: &[u8]) -> EvalError {
-        let (code, reason) = bytes.split_at(bytes.len().min(5));
-        let state = str::from_utf8(code).ok().and_then(SqlState::from_code);
-        EvalError::of(state.unwrap_or(SqlState::DATA_EXCEPTION), String::from_utf8_lossy(reason))
     }
 }
 

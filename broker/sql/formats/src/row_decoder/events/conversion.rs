@@ -10,6 +10,7 @@ use leat_values::value::{Type, Value};
 
 use super::json::{members, value_len};
 use crate::debezium::{ConnectSchema, PLACEHOLDER, is_json_placeholder};
+use crate::error::{DecodeError, FormatError};
 use crate::schema::connect::{self, Converted, Semantic};
 use crate::{ReadOptions, WarningCounter, WarningKind, Warnings, read_json_value};
 
@@ -124,7 +125,7 @@ impl Fields {
         compiler: &Compiler,
         is_from_connector: bool,
         row: &mut [Value],
-    ) -> Result<usize, String> {
+    ) -> Result<usize, DecodeError> {
         let (mut expected, mut count, mut error) = (0, 0, None);
         let len = members(json, |name, json| {
             let len = value_len(json)?;
@@ -141,7 +142,7 @@ impl Fields {
             }
             Some(len)
         });
-        len.map(|_| count).ok_or_else(|| error.unwrap_or_else(|| "the name of a field is invalid".to_owned()))
+        len.map(|_| count).ok_or_else(|| error.unwrap_or_else(|| super::invalid("the name of a field is invalid")))
     }
 
     /// Warns of the columns that an object lacks, given the result of [`Fields::read`].
@@ -167,7 +168,7 @@ impl Conversion {
         WARNINGS.iter().zip(&self.counters).filter(|(other, _)| **other == kind).for_each(|(_, it)| it.raise());
     }
 
-    fn read(&self, json: &[u8], compiler: &Compiler, is_from_connector: bool) -> Result<Value, String> {
+    fn read(&self, json: &[u8], compiler: &Compiler, is_from_connector: bool) -> Result<Value, DecodeError> {
         let (data_type, mut unescaped) = (&self.data_type, Vec::new());
         let mut scanner = Scanner { rest: json, unescaped: &mut unescaped };
         let plain = || {
@@ -215,11 +216,10 @@ impl Conversion {
                 Ok(value)
             }
             None if compiler.ignores_errors => Ok(Value::Null),
-            None => Err(format!(
-                "field '{}': expected {data_type}, found {}",
-                self.path,
-                shorten(&String::from_utf8_lossy(json))
-            )),
+            None => {
+                let mismatch = format!("expected {data_type}, found {}", shorten(&String::from_utf8_lossy(json)));
+                Err(FormatError::field_type(&self.path, mismatch).in_part("value"))
+            }
         }
     }
 

@@ -209,7 +209,7 @@ impl JsonEvents {
             return Err(invalid(&format!("'{}' is no object", ["before", "after"][image as usize])));
         }
         let (reader, mut row) = (&readers[columns as usize], blank.to_vec());
-        let count = reader.read(json, &self.compiler, self.is_from_connector, &mut row).map_err(|it| invalid(&it))?;
+        let count = reader.read(json, &self.compiler, self.is_from_connector, &mut row)?;
         if matches!(image, Image::After) {
             reader.warn_of_absent(json, count, &self.compiler);
         }

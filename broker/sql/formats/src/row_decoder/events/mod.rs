@@ -102,7 +102,7 @@ fn without_value(source: &Source, key_format: Format, is_read: impl Fn(&ColumnOr
 }
 
 fn invalid(reason: &str) -> DecodeError {
-    DecodeError(format!("the value: {reason}"))
+    DecodeError::unreadable("value", reason)
 }
 
 fn header<'a>(record: &'a RecordInput<'_>, name: &str) -> Option<&'a [u8]> {

@@ -183,13 +183,13 @@ impl ScanInput {
             Ok((time, Some(change))) => {
                 push_change(&change, self.meta(record.offset, index, time, watermark), batch)?;
             }
-            Err(DecodeError(reason)) => {
+            Err(DecodeError(reason, diagnosis)) => {
                 batch.discard_row();
                 counts.rejected += 1;
                 // The side topic has the records of all sources.
                 let is_first_scan = self.graph.nodes[self.node].stage == 0;
                 let reason = if is_first_scan { reason } else { format!("{}: {reason}", self.scan.source.name) };
-                self.outcomes.report(index, Cause::rejected(reason));
+                self.outcomes.report(index, Cause::Rejected(DecodeError(reason, diagnosis).into()));
                 let timestamp = self.timestamp(record.timestamp);
                 let deletions = self.decoder.decode_change_as_deletions(&record, timestamp);
                 push_change(&deletions, self.meta(record.offset, index, timestamp, watermark), batch)?;
@@ -253,7 +253,7 @@ impl ScanInput {
             (None, None) => timestamp,
             (None, Some(event_time)) => {
                 let time = event_time.int(batch.pending(), &SuppressedFailures::default())?;
-                time.ok_or_else(|| DecodeError("the event time is null".to_owned()))?
+                time.ok_or_else(|| DecodeError::new("the event time is null".to_owned()))?
             }
         };
         let passes = |it: &Evaluator| it.is_true(batch.pending(), &SuppressedFailures::default()).unwrap_or(false);
@@ -272,7 +272,7 @@ impl ScanInput {
             Some(expr) => expr.eval(row).map(|time| time.as_int()),
         };
         let time = match (&change.added, &change.deleted) {
-            (Some(row), _) => event_time(row)?.ok_or_else(|| DecodeError("the event time is null".to_owned()))?,
+            (Some(row), _) => event_time(row)?.ok_or_else(|| DecodeError::new("the event time is null".to_owned()))?,
             // A deletion may have only the key, and its record may be far ahead of the event times.
             (None, deleted) => match deleted.as_ref().and_then(|row| event_time(row).ok()?) {
                 Some(time) => time,
@@ -295,11 +295,14 @@ impl ScanInput {
     #[inline(always)]
     fn observe(&mut self, has_value: bool, time: i64, advances: bool) -> Result<(), DecodeError> {
         if self.scan.source.min_event_time_ms.is_some_and(|earliest| time < earliest) && has_value {
-            return Err(DecodeError(format!("the event time {time} is before 1970")));
+            return Err(DecodeError::new(format!("the event time {time} is before 1970")));
         }
         if self.clock.is_too_far_ahead(time, &self.policy) {
             if self.scan.rejects_future {
-                return Err(DecodeError(format!("the event time {time} is too far ahead of {}", self.clock.wall_ms())));
+                return Err(DecodeError::new(format!(
+                    "the event time {time} is too far ahead of {}",
+                    self.clock.wall_ms()
+                )));
             }
         } else if advances && (has_value || self.event_time.is_none()) {
             // A tombstone has no time column, and its timestamp may be far ahead of the event times.

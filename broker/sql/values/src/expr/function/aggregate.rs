@@ -3,6 +3,7 @@
 use super::Parameter::{Any, Collection, Integer, Text};
 use super::{Arguments, EvalResult, Function, Returns, function, str_arg};
 use crate::SqlState;
+use crate::expr::Diagnosis;
 use crate::expr::EvalError;
 use crate::value::Value;
 
@@ -27,7 +28,8 @@ pub static DESCENDING: Function =
 fn check_result(values: Arguments<'_, '_>) -> EvalResult {
     let result: &Value = &values[0];
     if *result == OUT_OF_RANGE {
-        Err(EvalError::of(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, str_arg(values, 1)))
+        Err(EvalError::of(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, str_arg(values, 1))
+            .with_diagnosis(Diagnosis::AggregateOverflow))
     } else {
         Ok(result.clone())
     }
@@ -35,10 +37,8 @@ fn check_result(values: Arguments<'_, '_>) -> EvalResult {
 
 fn single_row(values: Arguments<'_, '_>) -> EvalResult {
     match values[0].as_int() {
-        Some(2..) => Err(EvalError::of(
-            SqlState::CARDINALITY_VIOLATION,
-            "a scalar subquery has more than one row; use an aggregate, LIMIT 1 or IN",
-        )),
+        Some(2..) => Err(EvalError::of(SqlState::CARDINALITY_VIOLATION, "a scalar subquery has more than one row")
+            .with_remedy("use an aggregate, LIMIT 1 or IN")),
         count => Ok(Value::Bool(count == Some(1))),
     }
 }

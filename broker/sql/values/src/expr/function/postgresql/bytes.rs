@@ -66,10 +66,8 @@ fn utf8<'a>(values: Arguments<'a, '_>) -> Result<&'a str, EvalError> {
 }
 
 fn unknown_encoding(name: &str) -> EvalResult {
-    fail_with(
-        SqlState::INVALID_PARAMETER_VALUE,
-        format!("there is no encoding '{}'; use hex, base64 or escape", shorten(name)),
-    )
+    fail_with(SqlState::INVALID_PARAMETER_VALUE, format!("there is no encoding '{}'", shorten(name)))
+        .map_err(|error| error.with_remedy("use hex, base64 or escape"))
 }
 
 fn encode(values: Arguments<'_, '_>) -> EvalResult {

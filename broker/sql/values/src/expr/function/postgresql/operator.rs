@@ -184,10 +184,8 @@ fn fixed_scale(values: Arguments<'_, '_>) -> EvalResult {
     let is_close = number.weight() + 1 + scale >= RETAINED_DIGITS_MIN || rounded.compare(&number).is_eq();
     match rounded.to_decimal().filter(|_| is_close) {
         Some(decimal) => Ok(decimal.into()),
-        None => fail(format!(
-            "{} does not fit DECIMAL({DIGITS_MAX}, {scale}); use ROUND or a cast to DOUBLE PRECISION",
-            shorten(&number.to_string())
-        )),
+        None => fail(format!("{} does not fit DECIMAL({DIGITS_MAX}, {scale})", shorten(&number.to_string())))
+            .map_err(|error| error.with_remedy("use ROUND or a cast to DOUBLE PRECISION")),
     }
 }
 
