@@ -6,7 +6,6 @@ use leat_plan::ColumnOrigin;
 use leat_values::SqlState;
 use leat_values::logical::LogicalType;
 use serde::{Deserialize, Serialize};
-use sqlparser::tokenizer::Location;
 
 use super::context::CompileContext;
 use super::insert::resolve_source;
@@ -225,7 +224,7 @@ pub(super) fn check_query(
     Ok(())
 }
 
-pub(super) fn compile(statement: &ConnectorStatement, catalog: &Catalog, session: &Session) -> Result<Action, Error> {
+pub(super) fn compile(statement: &ConnectorStatement, catalog: &Catalog) -> Result<Action, Error> {
     let mut statement = statement.clone();
     if let ConnectorStatement::AlterTable { name, .. }
     | ConnectorStatement::Pause(name)

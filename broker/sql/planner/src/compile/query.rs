@@ -14,7 +14,6 @@ use leat_plan::{Field, Source, StartPosition, TombstonePolicy};
 use leat_values::SqlState;
 use leat_values::value::Type;
 use sqlparser::ast::{self, SelectItem};
-use sqlparser::tokenizer::Location;
 
 /// An item of a `SELECT`.
 #[derive(Debug, Clone)]

@@ -206,7 +206,7 @@ fn compile_kind(
         StatementKind::AcceptLoss(name) => Action::AcceptLoss(catalog_name(name, catalog)),
         // A broker compiles the result of `sql::add_columns` instead.
         StatementKind::AddColumns { name, .. } => return Err(Error::at(name.at, "ALTER needs a stored statement")),
-        StatementKind::Connector(statement) => super::connector::compile(statement, catalog, session)?,
+        StatementKind::Connector(statement) => super::connector::compile(statement, catalog)?,
         StatementKind::Upgrade(name) => Action::Upgrade(catalog_name(name, catalog)),
         StatementKind::Terminate(name) => Action::Terminate(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::Drop { kind, name, if_exists, delete_topic } => {

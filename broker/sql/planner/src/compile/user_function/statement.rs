@@ -6,7 +6,7 @@ use crate::compile::edition::EDITION_SETTINGS;
 use crate::compile::edition::needs_newer_rules;
 use crate::compile::scope::Scope;
 use crate::compile::typer::{RowResolver, compile_expr};
-use crate::compile::{Catalog, DIALECT_SETTING, Dialect, DialectRules, Session, TYPE_PREFIX, ZONE_SETTING, query};
+use crate::compile::{Catalog, DIALECT_SETTING, Dialect, DialectRules, Session, TYPE_PREFIX, ZONE_SETTING};
 use crate::sql::{self, Error, ErrorKind, FunctionStatement, FunctionSyntax, Identifier, StatementKind, walk};
 use leat_values::SqlState;
 use std::collections::BTreeSet;
