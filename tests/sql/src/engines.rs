@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use leat_plan::Format;
 use leat_plan::graph::Limits;
 use leat_planner::compile::Definition;
+use leat_planner::optimize;
 use leat_protocol::records::Header;
 use leat_tests::tier;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use crate::schedule::Schedule;
 use crate::{Harness, Record, StatementResult};
@@ -254,6 +255,26 @@ fn a_lowered_graph_writes_the_records_of_its_linear_plan() {
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
+/// Each statement in the file is followed by the graph that release 0.4.0 stored for it. An equal graph
+/// has the same emissions, and continues with the state and the savepoints of that one.
+#[test]
+fn a_plain_window_has_the_graph_that_release_0_4_0_lowered() {
+    for case in Vec::from_iter(include_str!("plain_windows.txt").lines()).chunks(2) {
+        let (statement, released) = (case[0], optimize::decode(&[&[1], case[1].as_bytes()].concat()).unwrap());
+        let bind = |statement: &str| {
+            let mut harness = Harness::new(NOW_MS);
+            harness.limits = released.limits;
+            harness.run(&format!("{SOURCES} {statement};")).expect(statement);
+            harness.running[0].pipeline.plan.graph().expect(statement).clone()
+        };
+        assert_eq!(*bind(statement), released, "{statement}");
+        if statement.starts_with("CREATE") {
+            let replacement = bind(&statement.replace(" FROM ", ", COUNT(x) AS added FROM "));
+            assert!(!optimize::migration(&released, &replacement).expect(statement).is_identity(), "{statement}");
+        }
+    }
+}
+
 #[test]
 fn a_new_plan_exchanges_a_backlog_of_one_final_window_like_a_single_row() {
     let exchanged_count = |limits: Limits, rows: usize| {
@@ -288,17 +309,32 @@ fn a_lowered_query_returns_the_rows_of_its_linear_plan() {
         "SELECT COUNT(*) AS c, k, WINDOWEND AS e FROM s WINDOW TUMBLING (SIZE 4 SECONDS) GROUP BY k EMIT FINAL",
         "SELECT id, EXPLODE(a) AS e FROM s WHERE n > 2 EMIT CHANGES",
     ] {
-        let [linear, graph] = [Harness::new(NOW_MS).with_released_plans(), Harness::new(NOW_MS)].map(|mut harness| {
-            harness.run(&format!("SET 'rules'='2'; {SOURCES}")).unwrap();
-            (0..5).for_each(|index| update_tables(&mut harness, index).unwrap());
-            harness.produce_all("in", input(&mut Schedule(1), 1)).unwrap();
-            let Some(StatementResult::Rows { columns, mut rows, .. }) = harness.run(query).expect(query).pop() else {
-                panic!("{query}")
-            };
-            rows.sort_by_key(|row| format!("{row:?}"));
-            (columns, rows)
-        });
-        assert!(!linear.1.is_empty(), "{query}");
+        let mut harness = Harness::new(NOW_MS).with_released_plans();
+        harness.run(&format!("SET 'rules'='2'; {SOURCES}")).unwrap();
+        (0..5).for_each(|index| update_tables(&mut harness, index).unwrap());
+        harness.produce_all("in", input(&mut Schedule(1), 1)).unwrap();
+        let Some(StatementResult::Rows { columns, rows, .. }) = harness.run(query).expect(query).pop() else {
+            panic!("{query}")
+        };
+
+        let kind = if query.contains("GROUP BY") { "TABLE" } else { "STREAM" };
+        harness.run(&format!("CREATE {kind} o WITH (key_format='JSON') AS {query};")).expect(query);
+        assert!(harness.running[0].pipeline.plan.linear().is_some(), "{query}");
+        harness.advance("in", i64::MAX);
+        harness.settle().unwrap();
+        let to_row = |record: &Record| {
+            let parse =
+                |bytes: &Option<Vec<u8>>| bytes.as_deref().map(|it| serde_json::from_slice::<Json>(it).unwrap());
+            let (key, value) = (parse(&record.key).unwrap_or_default(), parse(&record.value)?);
+            // A key of one column may be unwrapped.
+            Some(Vec::from_iter(columns.iter().map(|name| value.get(name).or(key.get(name)).unwrap_or(&key).clone())))
+        };
+        let [linear, graph] =
+            [harness.records("o").iter().filter_map(to_row).collect(), rows].map(|mut rows: Vec<Vec<Json>>| {
+                rows.sort_by_key(|row| format!("{row:?}"));
+                rows
+            });
+        assert!(!linear.is_empty(), "{query}");
         assert_eq!(graph, linear, "{query}");
     }
 }

@@ -92,13 +92,8 @@ impl Harness {
 
     /// Advances the watermark of all pipelines that read a topic.
     pub fn advance(&mut self, topic: &str, to_ms: i64) {
-        self.advance_pipeline(topic, 0, to_ms);
-    }
-
-    /// Advances the watermark of one pipeline that reads a topic.
-    pub(crate) fn advance_pipeline(&mut self, topic: &str, pipeline: u64, watermark: i64) {
         for log in self.topics.get_mut(topic).into_iter().flat_map(|topic| &mut topic.logs) {
-            log.items.push(Item::Control(Control::Advance(Advance { pipeline, watermark })));
+            log.items.push(Item::Control(Control::Advance(Advance { pipeline: 0, watermark: to_ms })));
         }
     }
 

@@ -367,7 +367,7 @@ fn session_window_ends_at_its_last_row_in_ksqldb_and_one_gap_later_in_flink() {
     ));
     assert_eq!(ksql, (Value::Int(1_000), vec![Value::Int(0), Value::Int(1)]), "selected bounds are only in the key");
     let flink = ends(&format!(
-        "{ORDERS} SELECT window_start, window_end, product, window_time, COUNT(*) AS n
+        "{ORDERS} CREATE TABLE t AS SELECT window_start, window_end, product, window_time, COUNT(*) AS n
          FROM TABLE(SESSION(TABLE orders PARTITION BY product, DESCRIPTOR(order_time), INTERVAL '1' MINUTE))
          GROUP BY window_start, window_end, product"
     ));
@@ -391,7 +391,8 @@ fn streams_are_projected_and_exploded() {
     assert!(!plan.explode.is_empty() && value[0].expr == Expr::Column(2), "the element follows the columns");
     assert_eq!(plan.output.key_format, Format::Kafka);
     let unnest = body(
-        "SELECT word, COUNT(*) FROM page_views CROSS JOIN UNNEST(SPLIT(pageid, ' ')) AS t (word) GROUP BY word EMIT CHANGES",
+        "CREATE TABLE t AS SELECT word, COUNT(*) FROM page_views
+         CROSS JOIN UNNEST(SPLIT(pageid, ' ')) AS t (word) GROUP BY word EMIT CHANGES",
     );
     assert!(!unnest.explode.is_empty());
     let insert = body(

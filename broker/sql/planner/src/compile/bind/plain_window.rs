@@ -165,7 +165,7 @@ impl<'a> PlainWindow<'a> {
     }
 
     fn lineage(&self) -> Lineage {
-        Lineage::of_groups(&self.input.source, &self.aggregate, self.source)
+        Lineage::of_aggregate(&self.input.source, &self.aggregate, self.source)
     }
 }
 

@@ -54,7 +54,7 @@ pub(super) fn choose(plan: Plan, session: &Session, notices: &mut Vec<Notice>) -
 }
 
 /// The graph of a plain window, unless an earlier release ran the statement on the linear engine.
-pub(in crate::compile) fn window_plan(window: PlainWindow<'_>, session: &Session) -> (PhysicalPlan, Vec<String>) {
+pub(in crate::compile) fn window_plan(window: PlainWindow<'_>, session: &Session) -> (PhysicalPlan, Vec<Notice>) {
     let mut notices = window.notices.clone();
     if let Some(graph) = usable(|| window.graph(), is_supported(&window.aggregate), session, &mut notices) {
         return (graph.into(), notices);
@@ -74,8 +74,8 @@ fn usable(
     }
     match is_equivalent.then(graph) {
         Some(graph) if encode(&graph).is_ok_and(|it| it.len() <= LOWERED_BYTES_MAX) => return Some(graph),
-        Some(_) => notices.push(TOO_LARGE_NOTICE.to_owned()),
-        None => notices.push(LINEAR_NOTICE.to_owned()),
+        Some(_) => notices.push(TOO_LARGE_NOTICE),
+        None => notices.push(LINEAR_NOTICE),
     }
     None
 }

@@ -52,13 +52,13 @@ impl Lineage {
     pub(in crate::compile) fn of_plan(plan: &Plan, source: &Definition) -> Lineage {
         match &plan.body {
             Body::Project { .. } => Lineage::of_source(&plan.source, &[source]),
-            Body::Aggregate(aggregate) => Lineage::of_groups(&plan.source, aggregate, source),
+            Body::Aggregate(aggregate) => Lineage::of_aggregate(&plan.source, aggregate, source),
             Body::Join(_) | Body::Over(_) => Lineage::default(),
         }
     }
 
     /// For the group rows of an aggregation directly over a source.
-    pub(in crate::compile) fn of_groups(
+    pub(in crate::compile) fn of_aggregate(
         source: &Source,
         aggregate: &leat_plan::Aggregate,
         definition: &Definition,

@@ -86,7 +86,7 @@ pub(super) fn join(plan: &Plan, join: &leat_plan::Join) -> Graph {
     let (graph, keys) = (&mut chain.graph, Vec::from_iter(0..join.stream_keys.len()));
     let scan = graph.nodes.len();
     graph.stages.extend([StageKind::Source(scan), StageKind::Keyed]);
-    for node in table(plan, join).graph.nodes {
+    for node in table(join).graph.nodes {
         graph.push(Node { inputs: node.inputs.iter().map(|input| scan + input).collect(), stage: 1, ..node });
     }
     let inputs = [scan - 1, graph.nodes.len() - 1].map(|input| {
@@ -120,7 +120,7 @@ pub(super) fn join(plan: &Plan, join: &leat_plan::Join) -> Graph {
 }
 
 /// The upserts of a join's table. Their time is the record's timestamp, which nothing checks.
-fn table(plan: &Plan, join: &leat_plan::Join) -> Chain {
+fn table(join: &leat_plan::Join) -> Chain {
     let source = Source {
         event_time: None,
         max_future_ms: None,
