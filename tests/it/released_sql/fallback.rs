@@ -21,7 +21,6 @@ async fn a_refused_statement_runs_under_version_2_unless_the_session_sets_versio
             "ignores PARTITION BY",
             json!([["a", 1], ["b", 2]]),
         ),
-        ("hinted", "STREAM", "/*+ UNKNOWN */ id, n FROM clicks", "ignores hints", json!([["a", 1], ["b", 2]])),
         ("offsets", "STREAM", "id, ROWOFFSET AS o FROM large", "ROWOFFSET", json!([["b", 0]])),
         ("changes", "STREAM", "id, n FROM sums", "replace earlier ones", json!([["a", 1], ["b", 2]])),
     ] {
@@ -37,13 +36,16 @@ async fn a_refused_statement_runs_under_version_2_unless_the_session_sets_versio
 }
 
 #[tokio::test]
-async fn a_hint_of_flink_changes_neither_the_rules_nor_the_plan() {
+async fn a_hint_changes_neither_the_rules_nor_the_plan() {
     let broker = broker_with_sources(&[]).await;
     let window = "SELECT id, COUNT(*) AS n FROM clicks c WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY id";
     for (query, hint) in [
         (GROUPED_JOIN, "STATE_TTL('c'='1d')"),
         (GROUPED_JOIN, "LOOKUP('table'='u', 'async'='true'), BROADCAST(u)"),
-        (window, "STATE_TTL('c'='1d')"),
+        (GROUPED_JOIN, "BROADCST(u)"),
+        (GROUPED_JOIN, "STATE_TTL('c'='soon')"),
+        (GROUPED_JOIN, "it's a comment"),
+        (window, "STATE_TTL('c'='1d'), BROADCAST(c), UNKNOWN"),
     ] {
         let plain = format!("EXPLAIN CREATE TABLE t AS {query};");
         let hinted = run(&broker, &plain.replace("SELECT", &format!("SELECT /*+ {hint} */"))).await;
@@ -94,8 +96,8 @@ async fn mistakes_and_clauses_that_version_2_got_wrong_keep_the_error_of_version
              CREATE TABLE sink (m STRING, id STRING) WITH ('connector'='kafka', 'topic'='sink', 'format'='json');
              INSERT INTO sink SELECT * FROM maxima;", "line 3"),
         ("SELECT 1 WHERE missing;", "no column 'missing'"),
-        ("CREATE STREAM s AS SELECT /*+ UNKNOWN */ * FROM clicks OFFSET 1;", "UNKNOWN"),
-        ("SELECT /*+ UNKNOWN */ * FROM clicks FETCH FIRST 1 ROWS ONLY;", "UNKNOWN"),
+        ("CREATE TABLE s AS SELECT id, SUM(n) FROM clicks GROUP BY id OFFSET 1 PARTITION BY id;", "PARTITION BY together"),
+        ("SELECT * FROM clicks FETCH FIRST 1 ROWS ONLY LIMIT 2;", "LIMIT together with FETCH"),
         ("SELECT * FROM clicks /*+ OPTIONS('format'='csv') */;", "cannot set 'format'"),
         ("SELECT UCASE(id) WITHIN GROUP (ORDER BY id) FROM clicks EMIT CHANGES;", "WITHIN GROUP"),
         ("CREATE STREAM s AS SELECT * FROM best;", "creates a TABLE"),
@@ -187,8 +189,7 @@ async fn a_statement_set_reads_a_view_and_inserts_into_it() {
 #[tokio::test]
 async fn the_notice_says_that_a_join_falls_back_to_a_lookup() {
     let broker = broker_with_sources(&[]).await;
-    let join = "EXPLAIN CREATE STREAM s AS SELECT /*+ UNKNOWN */ c.id, u.city
-        FROM clicks c JOIN users u ON c.id = u.id;";
+    let join = &format!("EXPLAIN CREATE TABLE t AS {GROUPED_JOIN} PARTITION BY u.city;");
     assert!(run(&broker, join).await.notices.contains("Its join is a lookup"));
 }
 

@@ -145,7 +145,7 @@ pub struct Corrections {
     // Revision 1.
     /// An inferred time that Avro encodes as a number stays a time, and is converted where a number is needed.
     pub converts_encoded_times: bool,
-    /// A valid hint of Flink is applied or ignored. A refusal would select rules version 2.
+    /// A hint other than `OPTIONS` is applied or ignored. A refusal would select rules version 2.
     pub accepts_flink_hints: bool,
     /// `\w`, `\d` and `\s` match only ASCII.
     pub has_ascii_classes: bool,

@@ -7,7 +7,7 @@ use crate::compile::query::check_clauses;
 use crate::compile::session::Session;
 use crate::compile::typer::location_of;
 use crate::sql::walk::{called_name, find_all, item_expr};
-use crate::sql::{Error, Hint, HintKind, Query, TableKind, TableReference};
+use crate::sql::{Error, Hint, Query, TableKind, TableReference};
 use sqlparser::ast::{self, Expr, FunctionArguments, SelectItem};
 
 /// The expressions of a query's own clauses, except those in `FROM`.
@@ -137,12 +137,14 @@ pub(super) fn flat_source<'a>(query: &Query, catalog: &'a Catalog) -> Option<&'a
 /// Whether a flat query without a window function has a hint that needs the binder. Windows and pull
 /// queries have no state for `STATE_TTL` to expire.
 pub(super) fn has_hints(query: &Query, session: &Session) -> bool {
-    let is_ignored = |hint: &Hint| {
-        session.corrections().accepts_flink_hints
-            && hint.parse().is_ok_and(|kinds| kinds.iter().all(|it| matches!(it, HintKind::StateTtl(_))))
-    };
+    flat_hints(query).any(|hint| !super::hints::is_advisory(hint, session))
+}
+
+/// The hints of a query, and of its first table.
+pub(super) fn flat_hints(query: &Query) -> impl Iterator<Item = &Hint> {
     let first = query.from.as_ref().map(|from| &from.first.kind);
-    !query.hints.iter().all(is_ignored) || matches!(first, Some(TableKind::Named(_, hints)) if !hints.is_empty())
+    let of_table = if let Some(TableKind::Named(_, hints)) = first { hints.as_slice() } else { &[] };
+    query.hints.iter().chain(of_table)
 }
 
 /// Whether a flat query can turn a row into several.

@@ -274,6 +274,7 @@ impl<'a> Binder<'a> {
 
     fn named_table(&mut self, name: &Identifier, hints: &[Hint], cx: Context<'_>) -> Result<Relation, Error> {
         self.check_common_table_case(name, cx)?;
+        let hints = &self.table_hints(hints)?;
         let refuse_hints = || match hints.first() {
             Some(hint) => Err(Error::at(hint.at, format!("'{}' is a query, so it cannot have a hint", name.text))
                 .expected("the hint after the name of a table in that query")),

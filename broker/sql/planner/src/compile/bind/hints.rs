@@ -1,14 +1,15 @@
-//! Applies hints. One of Flink's that Leat does not implement gets a notice, and any other is refused.
+//! Applies hints. Only a mistake in `OPTIONS` is an error: release 0.2.0 read hints as comments, so
+//! refusing any other would make the statement fall back to its rules.
 
 use super::Binder;
 use crate::compile::catalog::Definition;
-use crate::compile::session::STATE_TTL_SETTING;
+use crate::compile::context::CompileContext;
+use crate::compile::session::{STATE_TTL_SETTING, Session};
 use crate::compile::source::{Options, flink_scan_range, parse_duration, timestamp_format, unused_options_notice};
 use crate::notice::{Code, Notice};
 use crate::sql::{Error, Hint, HintKind, Setting};
 use leat_plan::StartPosition;
 use leat_plan::graph::{NodeKind, RankMode};
-use sqlparser::tokenizer::Location;
 
 /// Hints that only choose how Flink executes a join.
 const EXECUTION_HINTS: [&str; 5] = ["BROADCAST", "SHUFFLE_HASH", "SHUFFLE_MERGE", "NEST_LOOP", "MULTI_JOIN"];
@@ -19,7 +20,54 @@ const TIMING_HINTS: [&str; 2] = ["LOOKUP", "EARLY_FIRE"];
 const START_OPTIONS: [&str; 3] =
     ["scan.startup.mode", "scan.startup.timestamp-millis", "scan.startup.specific-offsets"];
 
+/// Whether a hint leaves the records that are read as they are, so that it can be ignored.
+pub(super) fn is_advisory(hint: &Hint, session: &Session) -> bool {
+    session.corrections().accepts_flink_hints && !hint.mentions_options()
+}
+
+/// Parses a comment, and reports the hints that Leat does not implement.
+pub(super) fn parse(hint: &Hint, session: &Session, context: &CompileContext) -> Result<Vec<HintKind>, Error> {
+    let ignore = |error: Error| {
+        if !is_advisory(hint, session) {
+            return Err(error);
+        }
+        context.note(Notice::warning(Code::NoEffect, format!("{}, so the hint is ignored.", error.message)));
+        Ok(())
+    };
+    let check = |kind: &HintKind| match kind {
+        HintKind::Options(_) => Ok(()),
+        HintKind::StateTtl(settings) => settings.iter().try_for_each(|setting| duration(setting).map(drop)),
+        HintKind::Other(name)
+            if EXECUTION_HINTS.contains(&name.as_str())
+                || (TIMING_HINTS.contains(&name.as_str()) && session.corrections().accepts_flink_hints) =>
+        {
+            context.note(Notice::new(Code::NoEffect, format!("The hint {name} has no effect here.")));
+            Ok(())
+        }
+        HintKind::Other(name) => {
+            Err(Error::unsupported(hint.at, format!("{name} is not a known hint")).expected("OPTIONS or STATE_TTL"))
+        }
+    };
+    let mut kinds = Vec::new();
+    for kind in hint.parse().or_else(|error| ignore(error).map(|()| Vec::new()))? {
+        match check(&kind) {
+            Ok(()) => kinds.push(kind),
+            Err(error) => ignore(error)?,
+        }
+    }
+    Ok(kinds)
+}
+
 impl Binder<'_> {
+    /// Reports the advisory hints after a table's name, which have no effect, and returns the others.
+    pub(super) fn table_hints(&mut self, hints: &[Hint]) -> Result<Vec<Hint>, Error> {
+        let (advisory, others): (Vec<Hint>, _) = hints.iter().cloned().partition(|it| is_advisory(it, self.session));
+        if !self.query_hints(&advisory)?.is_empty() {
+            self.notice(Notice::warning(Code::NoEffect, "STATE_TTL is ignored here: write it after SELECT."));
+        }
+        Ok(others)
+    }
+
     /// Applies the hints after a table's name to a copy of its definition. Returns the start
     /// position that they choose.
     pub(super) fn apply_table_hints(
@@ -29,13 +77,13 @@ impl Binder<'_> {
     ) -> Result<Option<StartPosition>, Error> {
         let mut settings = Vec::new();
         for hint in hints {
-            for kind in hint.parse()? {
+            for kind in parse(hint, self.session, self.context)? {
                 match kind {
                     HintKind::Options(options) => settings.extend(options),
                     HintKind::StateTtl(_) => {
                         return Err(Error::at(hint.at, "STATE_TTL is a hint of a query").expected("it after SELECT"));
                     }
-                    HintKind::Other(name) => self.other_hint(&name, hint.at)?,
+                    HintKind::Other(_) => {}
                 }
             }
         }
@@ -74,7 +122,7 @@ impl Binder<'_> {
     pub(super) fn query_hints(&mut self, hints: &[Hint]) -> Result<Vec<Setting>, Error> {
         let mut state_ttls = Vec::new();
         for hint in hints {
-            for kind in hint.parse()? {
+            for kind in parse(hint, self.session, self.context)? {
                 match kind {
                     HintKind::Options(settings) => {
                         for setting in &settings {
@@ -82,7 +130,7 @@ impl Binder<'_> {
                         }
                     }
                     HintKind::StateTtl(settings) => state_ttls.extend(settings),
-                    HintKind::Other(name) => self.other_hint(&name, hint.at)?,
+                    HintKind::Other(_) => {}
                 }
             }
         }
@@ -93,18 +141,6 @@ impl Binder<'_> {
     fn unused_option(&mut self, setting: &Setting, remedy: &str) -> Result<(), Error> {
         let error = || Error::at(setting.at, format!("a hint cannot set '{}' here", setting.name)).expected(remedy);
         self.notice(unused_options_notice(&Options(std::slice::from_ref(setting))).ok_or_else(error)?);
-        Ok(())
-    }
-
-    fn other_hint(&mut self, name: &str, at: Location) -> Result<(), Error> {
-        let is_ignored = EXECUTION_HINTS.contains(&name)
-            || (TIMING_HINTS.contains(&name) && self.session.corrections().accepts_flink_hints);
-        if !is_ignored {
-            return Err(
-                Error::unsupported(at, format!("the hint {name} is not supported")).expected("OPTIONS or STATE_TTL")
-            );
-        }
-        self.notice(Notice::new(Code::NoEffect, format!("The hint {name} has no effect here.")));
         Ok(())
     }
 

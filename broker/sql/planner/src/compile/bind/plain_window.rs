@@ -2,7 +2,7 @@
 //! a windowed table. Its graph is a [`Chain`], in which each output partition has one writer and every
 //! update is written. Stored pipelines continue with that graph, so its operators must not change.
 
-use super::{check, hidden_key, sessions};
+use super::{check, hidden_key, hints, sessions};
 use crate::compile::aggregate::window_time;
 use crate::compile::catalog::{Catalog, Definition, SourceKind};
 use crate::compile::chain::{self, Chain, Input};
@@ -50,6 +50,9 @@ impl<'a> PlainWindow<'a> {
         let flat = &query.with_window_clause();
         if !is_plain_query(flat, session) || sessions::regroups_sessions(query, session) {
             return None;
+        }
+        for hint in check::flat_hints(flat) {
+            hints::parse(hint, session, context).ok()?;
         }
         let (scope, mut notices) = (scope_of(flat, source, session, context).ok()?, Vec::new());
         let filter = flat.select.selection.as_ref().map(|filter| condition(filter, &mut RowResolver(&scope)));

@@ -174,7 +174,7 @@ fn unsupported_forms_are_refused_by_name() {
         ("SELECT RANK() OVER (ORDER BY v) FROM a", "a rank without an upper limit"),
         ("SELECT k FROM a /*+ OPTIONS('format' = 'csv') */", "a hint cannot set 'format'"),
         ("SELECT k FROM a /*+ OPTIONS('scan.startup.timestamp-millis' = '1') */", "needs 'scan.startup.mode'"),
-        ("SELECT /*+ LOKUP('table' = 'u') */ k FROM a", "the hint LOKUP"),
+        ("SELECT k FROM a /*+ OPTION('idle' = 'never') */", "OPTION is not a known hint"),
         ("INSERT INTO b /*+ OPTIONS('topic' = 'c') */ SELECT k, v, t FROM a", "a hint cannot set 'topic'"),
         ("SELECT a.k FROM a JOIN b ON a.k = b.k START FROM OFFSET 0:1", "START FROM OFFSET is ambiguous"),
         ("SELECT k FROM a JOIN b ON a.k = b.k", "both sides of the join have a column 'k'"),
