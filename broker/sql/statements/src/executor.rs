@@ -1,30 +1,35 @@
-//! Takes the statements of a script from their syntax to their results.
+//! Takes the statements of a script from their syntax to their results. [`Executor::run`] has the steps.
+//!
+//! A statement is compiled again only when a step has changed what it is compiled from: its sources
+//! have been stored, or its schemas have got ids.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leat_admin::authentication::Session;
+use leat_config::Overrides;
 use leat_metadata::VIEW_SETTING;
-use leat_planner::compile::{self, Action, Compiled};
-use leat_planner::sql::{self, Show};
-use leat_sql_runtime::Pipelines;
+use leat_planner::compile::{self, Action, SchemaNeed};
+use leat_planner::sql::{self, Show, Statement};
+use leat_sql_runtime::{Catalog, Pipelines};
 
 use super::action::execute;
 use super::prepare::{PreparedStatement, prepare};
 use super::stored::StoredStatement;
 use super::upstream::Upstream;
 use super::{
-    Event, EventSender, Script, ScriptError, SqlAuthorizer, alter, authorization, boxed, connectors, create, dialects,
-    infer, ownership, read_only, reader_schemas, readers, rules, running_queries, schemas, script_memory, settings,
-    shadowing, topics, views, warnings,
+    Event, EventSender, Failure, Script, ScriptError, SqlAuthorizer, alter, authorization, boxed, connectors, create,
+    dialects, infer, ownership, read_only, reader_schemas, readers, rules, running_queries, schemas, script_memory,
+    settings, shadowing, topics, views, warnings,
 };
 
-/// Compiles, authorizes and executes statements. `plan` is that of the first, if it is already compiled.
+/// `plan` is that of the first statement, if it is already compiled.
 pub(super) async fn execute_statements(
     pipelines: &Pipelines,
     session: &Session,
     script: &Script,
-    parsed: &[sql::Statement],
+    parsed: &[Statement],
     mut plan: Option<PreparedStatement>,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
@@ -36,122 +41,227 @@ pub(super) async fn execute_statements(
     if script.read_only {
         read_only::check(parsed)?;
     }
-    let visible_catalog = || authorizer.filter_catalog(pipelines.catalog(&server.image()));
-    let refusals = boxed(rules::later_refusals(server, visible_catalog, parsed, &settings, out)).await;
+    let mut executor = Executor { pipelines, authorizer, script, settings, out };
+    let refusals = boxed(rules::later_refusals(server, || executor.catalog(), parsed, &executor.settings, out)).await;
     for (index, statement) in parsed.iter().enumerate() {
         out.meter.wait_for_time().await;
-        let (cx, mut catalog) =
-            (infer::Context { authorizer: &authorizer, settings: &settings, out, pipelines }, visible_catalog());
-        // No statement of a statement set starts unless all of them compile and are authorized.
+        executor.check_statement_set(parsed, index, &refusals).await?;
+        executor.run(statement, plan.take(), refusals.get(&index)).await?;
+    }
+    Ok(())
+}
+
+struct Executor<'a> {
+    pipelines: &'a Pipelines,
+    authorizer: SqlAuthorizer<'a>,
+    script: &'a Script,
+    /// The session's settings, as the statements so far have left them.
+    settings: Overrides,
+    out: &'a EventSender,
+}
+
+impl Executor<'_> {
+    async fn run(
+        &mut self,
+        statement: &Statement,
+        plan: Option<PreparedStatement>,
+        refusal: Option<&Failure>,
+    ) -> Result<(), ScriptError> {
+        let (pipelines, out, catalog) = (self.pipelines, self.out, self.catalog());
+
+        // Compile. `ALTER` stands for the stored statement with its changes.
+        let altered = alter::expand(&self.authorizer, &catalog, statement, &self.settings)?;
+        let (statement, session) =
+            altered.as_ref().map_or((statement, &self.settings), |(it, settings)| (it, settings));
+        let mut plan = match plan {
+            Some(plan) => plan,
+            None => boxed(prepare(self.context(session), catalog, statement, refusal, self.script.until_end)).await?,
+        };
+        let with_columns = plan.with_columns.take();
+        let statement = with_columns.as_ref().unwrap_or(statement);
+        self.make_storable(statement, &mut plan).await?;
+        self.report_compilation(statement, &mut plan).await?;
+
+        // Authorize. Running queries have their own permissions.
+        if let Some(id) = running_queries::terminated_by(&plan.catalog, &plan.compiled.action) {
+            return boxed(running_queries::terminate(pipelines, &self.authorizer, id, out)).await;
+        }
+        self.admit(statement, &plan).await?;
+        if boxed(plan.undeclared.describe(&plan.compiled.action, out)).await? {
+            return Ok(());
+        }
+        self.report_sources(statement, &plan, with_columns.is_some()).await?;
+        if let Action::Set { name, value } = plan.compiled.action {
+            settings::set(&mut self.settings, &name, value.as_ref());
+            return out.send(Event::Setting(name, value)).await;
+        }
+
+        // Create what the statement needs, and execute it.
+        let catalog = self.start_views(&plan).await?;
+        self.choose_reader_schemas(&mut plan, &catalog, altered.is_some()).await?;
+        let needs = compile::schema_needs(&plan.compiled.action);
+        if !needs.is_empty() {
+            plan = self.register_schemas(statement, plan, &catalog, &needs).await?;
+        }
+        self.execute(statement, plan, &catalog).await?;
+        out.send_notices(boxed(schemas::publish(&pipelines.server, out.caller(), &needs)).await).await
+    }
+
+    /// The current definitions that the client may see.
+    fn catalog(&self) -> Arc<Catalog> {
+        self.authorizer.filter_catalog(self.pipelines.catalog(&self.pipelines.server.image()))
+    }
+
+    fn context<'c>(&'c self, settings: &'c Overrides) -> infer::Context<'c> {
+        infer::Context { authorizer: &self.authorizer, settings, out: self.out, pipelines: self.pipelines }
+    }
+
+    /// No statement of the set that starts at `first` runs unless all of them compile and are authorized.
+    async fn check_statement_set(
+        &self,
+        parsed: &[Statement],
+        first: usize,
+        refusals: &BTreeMap<usize, Failure>,
+    ) -> Result<(), ScriptError> {
+        let check = async |index: usize| {
+            let cx = self.context(&self.settings);
+            let plan = boxed(prepare(cx, self.catalog(), &parsed[index], refusals.get(&index), false)).await?;
+            self.authorizer.check(&plan.catalog, &plan.compiled.action)?;
+            Ok::<_, ScriptError>(plan)
+        };
         let mut target_views = Vec::new();
-        for (index, other) in parsed.iter().enumerate().skip(index).take(statement.statement_set_len).skip(1) {
-            let other = boxed(prepare(cx, catalog.clone(), other, refusals.get(&index), false)).await?;
-            authorizer.check(&other.catalog, &other.compiled.action)?;
-            if !matches!(other.compiled.action, Action::Explain(_)) {
-                target_views.extend(other.target_view.zip(other.rules_notice));
+        for index in (first..parsed.len()).take(parsed[first].statement_set_len).skip(1) {
+            let plan = check(index).await?;
+            if !matches!(plan.compiled.action, Action::Explain(_)) {
+                target_views.extend(plan.target_view.zip(plan.rules_notice));
             }
         }
         // A view cannot become a pipeline once an earlier statement of the set reads it.
         if !target_views.is_empty() {
-            let first = boxed(prepare(cx, catalog, statement, refusals.get(&index), false)).await?;
-            authorizer.check(&first.catalog, &first.compiled.action)?;
-            for (view, notice) in target_views {
-                out.send(Event::Notice(notice)).await?;
-                boxed(views::replace_by_pipeline(pipelines, &view)).await?;
-            }
-            catalog = visible_catalog();
+            check(first).await?;
         }
-        let altered = alter::expand(&authorizer, &catalog, statement, cx.settings)?;
-        let (statement, cx) =
-            altered.as_ref().map_or((statement, cx), |(it, settings)| (it, infer::Context { settings, ..cx }));
-        let PreparedStatement {
-            mut compiled,
-            settings: mut statement_settings,
-            mut catalog,
-            with_columns,
-            undeclared,
-            target_view,
-            rules_notice,
-            ..
-        } = match plan.take() {
-            Some(plan) => plan,
-            None => boxed(prepare(cx, catalog, statement, refusals.get(&index), script.until_end)).await?,
-        };
-        let statement = with_columns.as_ref().unwrap_or(statement);
-        let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out, pipelines };
-        let streams = boxed(undeclared.store_for(cx, &catalog, &compiled.action)).await?;
-        if !streams.is_empty() {
-            catalog = visible_catalog();
-            streams.iter().for_each(|name| Arc::make_mut(&mut catalog).select_stream(name));
-            shadowing::resolve_names(&authorizer, &mut catalog, statement)?;
-            statement_settings.extend(catalog.definitions.aliases.settings_for(&statement.text));
-            compiled = settings::compile(server, &catalog, statement, &statement_settings, script.until_end)?;
+        for (view, notice) in target_views {
+            self.out.send(Event::Notice(notice)).await?;
+            boxed(views::replace_by_pipeline(self.pipelines, &view)).await?;
         }
-        let Compiled { mut action, mut notices } = compiled;
-        if let Action::DefineView { definition, already_exists: false, replaces } = &action {
-            statement_settings.insert(VIEW_SETTING.to_owned(), "true".to_owned());
-            if views::continues_state(&catalog, statement, &definition.name, *replaces) {
-                views::mark_materialized(&mut statement_settings);
-                action = settings::compile(server, &catalog, statement, &statement_settings, false)?.action;
+        Ok(())
+    }
+
+    /// Stores the inferred streams that a pipeline or view reads, and lets a view keep the pipeline that it replaces.
+    async fn make_storable(&self, statement: &Statement, plan: &mut PreparedStatement) -> Result<(), ScriptError> {
+        let PreparedStatement { compiled, settings, catalog, undeclared, .. } = plan;
+        let streams = boxed(undeclared.store_for(self.context(settings), catalog, &compiled.action)).await?;
+        let mut is_outdated = !streams.is_empty();
+        if is_outdated {
+            *catalog = self.catalog();
+            streams.iter().for_each(|name| Arc::make_mut(catalog).select_stream(name));
+            shadowing::resolve_names(&self.authorizer, catalog, statement)?;
+            settings.extend(catalog.definitions.aliases.settings_for(&statement.text));
+        }
+        if let Action::DefineView { definition, already_exists: false, replaces } = &compiled.action {
+            settings.insert(VIEW_SETTING.to_owned(), "true".to_owned());
+            if views::continues_state(catalog, statement, &definition.name, *replaces) {
+                views::mark_materialized(settings);
+                is_outdated = true;
             }
         }
-        notices.extend(dialects::disagreement(&catalog, statement, &action, &statement_settings, out.port_dialect));
-        for notice in notices.into_iter().filter(|_| out.accepts_status_notices) {
-            out.send(Event::Notice(notice)).await?;
+        if is_outdated {
+            *compiled = settings::compile(&self.pipelines.server, catalog, statement, settings, false)?;
         }
-        if let Some(id) = running_queries::terminated_by(&catalog, &action) {
-            boxed(running_queries::terminate(pipelines, &authorizer, id, out)).await?;
-            continue;
-        }
-        authorizer.authorize(&catalog, &action)?;
-        connectors::check(pipelines, &catalog, &action)?;
-        if let Some(definition) = leat_sql_catalog::names::new_definition(&action) {
-            out.send_notices(Vec::from_iter(boxed(ownership::check(pipelines, statement, &action)).await?)).await?;
+        Ok(())
+    }
+
+    async fn report_compilation(&self, statement: &Statement, plan: &mut PreparedStatement) -> Result<(), ScriptError> {
+        let (mut notices, action) = (std::mem::take(&mut plan.compiled.notices), &plan.compiled.action);
+        notices.extend(dialects::disagreement(&plan.catalog, statement, action, &plan.settings, self.out.port_dialect));
+        if self.out.accepts_status_notices { self.out.send_notices(notices).await } else { Ok(()) }
+    }
+
+    /// Checks permissions, ownership, memory and quotas.
+    async fn admit(&self, statement: &Statement, plan: &PreparedStatement) -> Result<(), ScriptError> {
+        let (pipelines, out, catalog, action) = (self.pipelines, self.out, &plan.catalog, &plan.compiled.action);
+        self.authorizer.authorize(catalog, action)?;
+        connectors::check(pipelines, catalog, action)?;
+        if let Some(definition) = leat_sql_catalog::names::new_definition(action) {
+            out.send_notices(Vec::from_iter(boxed(ownership::check(pipelines, statement, action)).await?)).await?;
             boxed(infer::stored_streams::release_name(pipelines, &definition.name)).await?;
         }
-        out.send_notices(Vec::from_iter(connectors::statement_notice(pipelines, &catalog, &action))).await?;
+        out.send_notices(Vec::from_iter(connectors::statement_notice(pipelines, catalog, action))).await?;
+        script_memory::check_stored(pipelines, action, &statement.text, &plan.settings)?;
+        topics::check_mutation_quota(&pipelines.server, &out.meter, action)?;
+        Ok(())
+    }
+
+    /// Sends the notices that only an authorized client may get.
+    async fn report_sources(
+        &self,
+        statement: &Statement,
+        plan: &PreparedStatement,
+        has_inferred_columns: bool,
+    ) -> Result<(), ScriptError> {
+        let (cx, action) = (self.context(&plan.settings), &plan.compiled.action);
+        boxed(infer::report_hidden_topics(cx, &plan.catalog, statement, action)).await?;
+        if !has_inferred_columns {
+            boxed(infer::report_absent_columns(cx, &plan.catalog, &plan.undeclared, action)).await?;
+        }
+        self.out.send_notices(Vec::from_iter(plan.rules_notice.clone())).await
+    }
+
+    /// Gives a pipeline to each view whose topic the statement uses. Returns the catalog to execute it with.
+    async fn start_views(&self, plan: &PreparedStatement) -> Result<Arc<Catalog>, ScriptError> {
+        let action = &plan.compiled.action;
+        if let Some(view) = plan.target_view.as_ref().filter(|_| !matches!(action, Action::Explain(_))) {
+            boxed(views::replace_by_pipeline(self.pipelines, view)).await?;
+        }
+        let has_started =
+            boxed(views::materialize_for(self.pipelines, &plan.catalog, action, self.script.read_only)).await?;
+        Ok(if has_started { self.catalog() } else { plan.catalog.clone() })
+    }
+
+    async fn choose_reader_schemas(
+        &self,
+        plan: &mut PreparedStatement,
+        catalog: &Catalog,
+        is_altered: bool,
+    ) -> Result<(), ScriptError> {
+        let server = &self.pipelines.server;
+        if let Action::Define { definition, already_exists: false, .. } = &plan.compiled.action {
+            let readers = reader_schemas::of_declaration(server, self.out.caller(), catalog, definition, is_altered);
+            plan.settings.extend(boxed(readers).await);
+            return Ok(());
+        }
+        reader_schemas::choose(server, &plan.catalog, &mut plan.compiled.action, &mut plan.settings);
+        self.out.send_notices(warnings::of_query(server, &plan.compiled.action)).await
+    }
+
+    /// Returns the plan with the ids of its schemas.
+    async fn register_schemas(
+        &self,
+        statement: &Statement,
+        mut plan: PreparedStatement,
+        catalog: &Catalog,
+        needs: &[SchemaNeed],
+    ) -> Result<PreparedStatement, ScriptError> {
+        let (server, action) = (&self.pipelines.server, plan.compiled.action);
+        boxed(readers::check_before_registration(self.pipelines, &action, &statement.text, &plan.settings)).await?;
+        boxed(create::check_before_registration(server, catalog, action)).await?;
+        let notices = boxed(schemas::register(server, self.out.caller(), needs, &mut plan.settings)).await?;
+        self.out.send_notices(notices).await?;
+        // The catalog that the statement was authorized with gives the same action.
+        plan.compiled = settings::compile(server, &plan.catalog, statement, &plan.settings, false)?;
+        Ok(plan)
+    }
+
+    async fn execute(
+        &self,
+        statement: &Statement,
+        plan: PreparedStatement,
+        catalog: &Catalog,
+    ) -> Result<(), ScriptError> {
+        let (pipelines, out, until_end) = (self.pipelines, self.out, self.script.until_end);
+        let (action, owner) = (plan.compiled.action, self.authorizer.owner());
         out.parameter_changes
-            .replace(catalog.definitions.system().map(|it| it.parameter_changes()).unwrap_or_default());
-        script_memory::check_stored(pipelines, &action, &statement.text, &statement_settings)?;
-        topics::check_mutation_quota(server, &out.meter, &action)?;
-        if boxed(undeclared.describe(&action, out)).await? {
-            continue;
-        }
-        let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out, pipelines };
-        boxed(infer::report_hidden_topics(cx, &catalog, statement, &action)).await?;
-        if with_columns.is_none() {
-            boxed(infer::report_absent_columns(cx, &catalog, &undeclared, &action)).await?;
-        }
-        out.send_notices(Vec::from_iter(rules_notice)).await?;
-        if let Some(view) = target_view.filter(|_| !matches!(action, Action::Explain(_))) {
-            boxed(views::replace_by_pipeline(pipelines, &view)).await?;
-        }
-        let authorized = catalog.clone();
-        if boxed(views::materialize_for(pipelines, &catalog, &action, script.read_only)).await? {
-            catalog = visible_catalog();
-        }
-        if let Action::Set { name, value } = action {
-            settings::set(&mut settings, &name, value.as_ref());
-            out.send(Event::Setting(name, value)).await?;
-            continue;
-        }
-        if let Action::Define { definition, already_exists: false, .. } = &action {
-            let readers = reader_schemas::of_declaration(server, out.caller(), &catalog, definition, altered.is_some());
-            statement_settings.extend(boxed(readers).await);
-        } else {
-            reader_schemas::choose(server, &authorized, &mut action, &mut statement_settings);
-            out.send_notices(warnings::of_query(server, &action)).await?;
-        }
-        let needs = compile::schema_needs(&action);
-        if !needs.is_empty() {
-            boxed(readers::check_before_registration(pipelines, &action, &statement.text, &statement_settings)).await?;
-            boxed(create::check_before_registration(server, &catalog, action)).await?;
-            let notices = boxed(schemas::register(server, out.caller(), &needs, &mut statement_settings)).await?;
-            out.send_notices(notices).await?;
-            // The catalog that the statement was authorized with gives the same action, with the ids.
-            action = settings::compile(server, &authorized, statement, &statement_settings, false)?.action;
-        }
-        let owner = authorizer.owner();
+            .replace(plan.catalog.definitions.system().map(|it| it.parameter_changes()).unwrap_or_default());
         // Only this text is stored or listed. That of inserted rows is neither, and can be long.
         let text = match action {
             Action::InsertValues { .. } => Cow::Borrowed(statement.text.as_str()),
@@ -159,26 +269,24 @@ pub(super) async fn execute_statements(
         };
         let stored = StoredStatement {
             text: &text,
-            settings: if action == Action::Show(Show::Variables) { &settings } else { &statement_settings },
+            settings: if action == Action::Show(Show::Variables) { &self.settings } else { &plan.settings },
             start_savepoint: None,
             resolution: &[],
-            flush_rows: server.config().leat_pipeline_flush_rows,
+            flush_rows: pipelines.server.config().leat_pipeline_flush_rows,
             owner: owner.as_ref(),
         };
-        let owner_notice = authorization::owner_notice(&catalog, &action, stored.owner);
-        let upstream = Upstream::of(pipelines, &catalog, &action, stored.settings, script.until_end);
+        let owner_notice = authorization::owner_notice(catalog, &action, stored.owner);
+        let upstream = Upstream::of(pipelines, catalog, &action, stored.settings, until_end);
         let execution = match (&statement.kind, action) {
             (sql::StatementKind::Define(define), Action::Define { definition, already_exists: false, replaces })
                 if definition.connector.is_some() =>
             {
                 boxed(connectors::create_table(pipelines, &stored, define, definition, replaces, out))
             }
-            (_, action) => boxed(execute(pipelines, &authorizer, &catalog, &stored, action, script.until_end, out)),
+            (_, action) => boxed(execute(pipelines, &self.authorizer, catalog, &stored, action, until_end, out)),
         };
         boxed(upstream.report_with(execution, out)).await?;
         out.send_deferred().await?;
-        out.send_notices(Vec::from_iter(owner_notice)).await?;
-        out.send_notices(boxed(schemas::publish(server, out.caller(), &needs)).await).await?;
+        out.send_notices(Vec::from_iter(owner_notice)).await
     }
-    Ok(())
 }
