@@ -110,7 +110,7 @@ impl Scope {
         for (index, column) in definition.columns.iter().enumerate() {
             let expr = column.computed.clone().unwrap_or(Expr::Column(index));
             let value = TypedExpr::new(expr, column.data_type.clone());
-            let value = if column.is_read_as_text { super::logical::loaded::as_text(value) } else { value };
+            let value = if column.is_read_as_text { super::legacy::types::loaded::as_text(value) } else { value };
             columns.push((column.name.clone(), value));
         }
         let declared_count = columns.len();

@@ -43,9 +43,13 @@ pub(super) fn compile_once(
         let with_notices =
             |catalog: &Catalog| context.collect(|| plan(statement, catalog, session, until_end, context));
         let with_loaded =
-            |catalog: &Catalog| logical::loaded::with_computed_types(statement, catalog, session, with_notices);
-        let mut compiled =
-            logical::released::with_fallback(statement, precise.as_ref().unwrap_or(catalog), session, with_loaded)?;
+            |catalog: &Catalog| legacy::types::loaded::with_computed_types(statement, catalog, session, with_notices);
+        let mut compiled = legacy::types::released::with_fallback(
+            statement,
+            precise.as_ref().unwrap_or(catalog),
+            session,
+            with_loaded,
+        )?;
         if let Action::Query(query) = &mut compiled.action {
             query.timestamps.take_if(|_| session.has_standard_encoding());
         }

@@ -14,6 +14,7 @@ mod lower;
 mod output;
 mod query;
 mod select;
+pub(super) mod types;
 pub mod version_2;
 
 pub use self::compatible::{IncompatiblePlan, check_compatible, check_state_compatible};

@@ -6,16 +6,12 @@
 //!   output     what a pipeline's records say about them
 //!   changed    the columns for which release 0.3.0 inferred other types
 //!   encoded    marks the times among them, which are converted where a number is needed
-//!   released   compiles the other statements that need those types
-//!   loaded     widens the integers of loaded files, and reads their bytes as text
 //! ```
 
-mod changed;
+pub(super) mod changed;
 pub(super) mod encoded;
 pub(super) mod lineage;
-pub(super) mod loaded;
 pub(super) mod output;
-pub(super) mod released;
 
 use leat_values::expr::function::CONFORM;
 use leat_values::expr::{CallContext, Expr};

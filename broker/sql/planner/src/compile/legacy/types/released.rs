@@ -10,10 +10,10 @@ use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::ast;
 
-use super::changed::ChangedColumn;
-use super::{RELEASED_TYPES_SETTING, TypeOrigin};
 use crate::compile::catalog::{Catalog, Definition};
 use crate::compile::coerce::precision_and_scale;
+use crate::compile::logical::changed::ChangedColumn;
+use crate::compile::logical::{RELEASED_TYPES_SETTING, TypeOrigin};
 use crate::compile::{Action, Compiled, ResultType, Session};
 use crate::notice::{Code, Notice};
 use crate::sql::walk::{find_all, function_name};

@@ -11,8 +11,8 @@ use leat_values::value::Type;
 use sqlparser::ast;
 
 use super::released::has_word;
-use super::{RELEASED_TYPES_SETTING, TypeOrigin, conform};
 use crate::compile::catalog::{Catalog, Definition, DefinitionColumn};
+use crate::compile::logical::{RELEASED_TYPES_SETTING, TypeOrigin, conform};
 use crate::compile::scope::TypedExpr;
 use crate::compile::{Action, Compiled, Session};
 use crate::notice::{Code, Notice};
