@@ -125,7 +125,7 @@ impl Catalog {
         };
         let Some((entry, old)) = self.foreign_entry(auth, name) else { return Ok(()) };
         let input_columns = |it: &Definition| {
-            Vec::from_iter(it.view.iter().flat_map(|view| view.inputs()).map(|input| input.columns.clone()))
+            Vec::from_iter(it.view.iter().flat_map(|view| view.inputs()).map(Definition::columns_without_coercions))
         };
         let is_same =
             words(&entry.statement.text) == words(&sql::redact(text)) && input_columns(old) == input_columns(new);

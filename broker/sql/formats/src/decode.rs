@@ -46,6 +46,8 @@ pub struct Decoder {
     key_check: Option<KeyCheck>,
     window: Option<WindowDecoder>,
     value: KeyOrValueDecoder,
+    /// Reads the [`ColumnOrigin::Encoded`] columns, into the same row.
+    encoded: Option<Box<Decoder>>,
     /// The value is a change event, whose `after` has the row.
     reads_after_image: bool,
     /// Columns taken from record metadata and headers: the index in the row, the origin and the
@@ -119,6 +121,7 @@ impl Decoder {
                 ColumnOrigin::Key(origin) if *origin >= first_bound => {}
                 ColumnOrigin::Key(origin) => key.fields.add(&column.name, &column.data_type, row_index, *origin),
                 ColumnOrigin::Value(origin) => value.fields.add(&column.name, &column.data_type, row_index, *origin),
+                ColumnOrigin::Encoded(_) => {}
                 origin => metadata_columns.push((row_index, origin.clone(), column.data_type.clone())),
             }
         }
@@ -141,6 +144,7 @@ impl Decoder {
             key_check: identifies_row.then(|| KeyCheck::new(source, warnings)),
             window,
             value,
+            encoded: encoded_columns(source).map(|it| Decoder::new(&it, schemas).map(Box::new)).transpose()?,
             reads_after_image: source.schemas.has_native_events,
             metadata_columns,
             types: TypeReader::new(source, schemas, warnings),
@@ -171,6 +175,7 @@ impl Decoder {
             reader.set_sequence_max(sequence_max);
         }
         self.types.iter_mut().for_each(|types| types.set_sequence_max(sequence_max));
+        self.encoded.iter_mut().for_each(|encoded| encoded.set_visible_schemas(visible));
     }
 
     /// Whether the source selects another record type, so that the record is no row.
@@ -204,7 +209,7 @@ impl Decoder {
     /// not be decoded before [`Decoder::set_visible_schemas`].
     #[inline(always)]
     pub fn awaits_schemas(&self, record: &RecordRef<'_>) -> bool {
-        (self.value.payload.is_some() || self.key.payload.is_some() || self.types.is_some())
+        (self.value.payload.is_some() || self.key.payload.is_some() || self.types.is_some() || self.encoded.is_some())
             && self.awaits_payload_schemas(record)
     }
 
@@ -217,6 +222,7 @@ impl Decoder {
         record.offset >= self.visible.end_offset
             && (lacks(&self.value, VALUE_HEADER, record.value)
                 || lacks(&self.key, KEY_HEADER, record.key)
+                || self.encoded.as_ref().is_some_and(|it| it.awaits_payload_schemas(record))
                 || self.types.is_some() && self.lacks_type(schema_header(record, VALUE_HEADER), record.value))
     }
 
@@ -269,7 +275,8 @@ impl Decoder {
     fn decode_value(&mut self, record: &RecordInput<'_>, value: &[u8], row: &mut [Value]) -> Result<(), DecodeError> {
         let invalid = || DecodeError::unreadable("value", "it is no change event with a row in 'after'");
         let value = if self.reads_after_image { after_image(value).ok_or_else(invalid)? } else { value };
-        self.value.decode(record, value, self.options, &mut self.buffer, row)
+        self.value.decode(record, value, self.options, &mut self.buffer, row)?;
+        self.encoded.as_mut().map_or(Ok(()), |it| it.value.decode(record, value, it.options, &mut it.buffer, row))
     }
 
     /// Whether a value is a change event that deletes its key, and so must be read as a tombstone.
@@ -313,6 +320,9 @@ impl Decoder {
             self.key.decode(record, key, self.options, &mut self.buffer, row)?;
             self.check_key(key, || self.key.header(record));
         }
+        if let Some((key, it)) = key.zip(self.encoded.as_mut().filter(|it| !it.key.fields.is_empty())) {
+            it.key.decode(record, key, it.options, &mut it.buffer, row)?;
+        }
         for (row_index, origin, data_type) in &self.metadata_columns {
             row[*row_index] = match (origin, &mut self.types, record.value) {
                 (ColumnOrigin::RowType, Some(types), Some(value)) => {
@@ -326,6 +336,17 @@ impl Decoder {
         }
         Ok(())
     }
+}
+
+/// The source with only its [`ColumnOrigin::Encoded`] columns as fields; `None` if it has none.
+fn encoded_columns(source: &Source) -> Option<Source> {
+    source.columns.iter().find(|it| matches!(it.origin, ColumnOrigin::Encoded(_)))?;
+    let mut encoded = source.clone();
+    for column in &mut encoded.columns {
+        column.origin =
+            if let ColumnOrigin::Encoded(field) = &column.origin { (**field).clone() } else { ColumnOrigin::RowOffset };
+    }
+    Some(encoded)
 }
 
 impl WindowDecoder {
@@ -508,9 +529,11 @@ fn metadata_column(record: &RecordInput<'_>, origin: &ColumnOrigin, data_type: &
         ColumnOrigin::RawKey => record.key.map_or(Value::Null, |key| Value::Bytes(key.into())),
         ColumnOrigin::RawValue => record.value.map_or(Value::Null, |value| Value::Bytes(value.into())),
         ColumnOrigin::IsTombstone => Value::Bool(record.value.is_none()),
-        ColumnOrigin::Key(_) | ColumnOrigin::Value(_) | ColumnOrigin::Envelope(_) | ColumnOrigin::RowType => {
-            Value::Null
-        }
+        ColumnOrigin::Key(_)
+        | ColumnOrigin::Value(_)
+        | ColumnOrigin::Encoded(_)
+        | ColumnOrigin::Envelope(_)
+        | ColumnOrigin::RowType => Value::Null,
     })
 }
 

@@ -225,4 +225,7 @@ pub enum ColumnOrigin {
     Envelope(String),
     /// The full name of the type that the value's schema id stands for.
     RowType,
+    /// A field of the key or the value that another column may read too, with another type. From
+    /// feature level 6.
+    Encoded(Box<ColumnOrigin>),
 }

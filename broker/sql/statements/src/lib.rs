@@ -53,6 +53,7 @@ mod show_connectors;
 mod start;
 mod statistics;
 mod stored;
+mod subject_types;
 mod system_catalog;
 mod topic_rows;
 mod topics;

@@ -4,10 +4,7 @@
 use std::sync::Arc;
 
 use leat_config::Overrides;
-use leat_planner::compile::{
-    Action, Compiled, Corrections, JOIN_ORDER_SETTING, RELEASED_TYPES_SETTING, Session, TYPE_ORIGIN_SETTING,
-    TypeOrigin, schema_needs,
-};
+use leat_planner::compile::{Action, Compiled, Corrections, JOIN_ORDER_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
 use leat_planner::notice::Notice;
 use leat_planner::optimize::needs_statistics;
 use leat_planner::sql::Statement;
@@ -15,7 +12,7 @@ use leat_sql_runtime::Catalog;
 
 use super::infer::{self, UndeclaredTopics};
 use super::schemas::CallerSubjects;
-use super::{Failure, ScriptError, boxed, rules, settings, shadowing, statistics, system_catalog};
+use super::{Failure, ScriptError, boxed, rules, settings, shadowing, statistics, subject_types, system_catalog};
 
 pub(super) struct PreparedStatement {
     pub(super) compiled: Compiled,
@@ -81,6 +78,8 @@ async fn compile(
         boxed(system_catalog::add_to(cx, &mut catalog, statement)).await?;
     }
     let undeclared = boxed(UndeclaredTopics::add_to(cx, &mut catalog, statement)).await?;
+    let with_units = subject_types::with_units(cx, &catalog, statement);
+    let cx = infer::Context { settings: &with_units, ..cx };
     let compile = |catalog: &Catalog| {
         settings::compile_with_parameters(cx.authorizer.server, catalog, statement, cx.settings, until_end)
     };
@@ -103,8 +102,8 @@ async fn compile(
         types.apply_to(definition);
     }
     let mut settings = cx.settings.clone();
-    if let Some(released) = boxed(with_released_types(cx, &catalog, statement, &compiled.action)).await {
-        (compiled, settings) = released;
+    if let Some(fitted) = boxed(subject_types::compile_for_subjects(cx, &catalog, statement, &compiled.action)).await {
+        (compiled, settings) = fitted;
     }
     if let Some(graph) = compiled.action.graph().filter(|graph| !graph.join_order.is_empty()) {
         settings.insert(JOIN_ORDER_SETTING.to_owned(), graph.join_order.clone());
@@ -115,8 +114,7 @@ async fn compile(
         && definition.has_schemas()
     {
         let subjects = boxed(CallerSubjects::open(cx.authorizer.server, cx.out.caller())).await?;
-        definition.type_origin =
-            TypeOrigin::of_registered(definition, &subjects, &Session::from_settings(settings.clone()));
+        definition.type_origin = TypeOrigin::of_registered(definition, &subjects);
         settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.setting());
     }
     if let Action::Define { definition, .. } = &mut compiled.action
@@ -138,27 +136,4 @@ async fn compile(
         target_view: None,
         rules_notice: None,
     })
-}
-
-/// Compiles a pipeline with the types that release 0.3.0 inferred, if its subjects have those.
-async fn with_released_types(
-    cx: infer::Context<'_>,
-    catalog: &Catalog,
-    statement: &Statement,
-    action: &Action,
-) -> Option<(Compiled, Overrides)> {
-    if !matches!(action, Action::Create { definition, .. } if definition.has_schemas() && definition.type_origin != TypeOrigin::Statement)
-    {
-        return None;
-    }
-    let (server, mut settings) = (cx.authorizer.server, cx.settings.clone());
-    settings.insert(RELEASED_TYPES_SETTING.to_owned(), "true".to_owned());
-    let subjects = CallerSubjects::open(server, cx.out.caller()).await.ok()?;
-    let is_registered = |action: &Action| schema_needs(action).iter().all(|need| need.is_registered(&subjects));
-    let released = settings::compile(server, catalog, statement, &settings, false).ok()?;
-    // The script or its source may have gained or lost columns since.
-    let changes =
-        |action: &Action| schema_needs(action).iter().map(|it| it.changed_type_count(&subjects)).sum::<usize>();
-    let fits_better = is_registered(&released.action) || changes(&released.action) < changes(action);
-    (!is_registered(action) && fits_better).then_some((released, settings))
 }

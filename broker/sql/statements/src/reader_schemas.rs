@@ -20,6 +20,11 @@ pub(super) struct ImageVersions<'a> {
 }
 
 impl<'a> ImageVersions<'a> {
+    /// All subjects, for the sources that a statement reads.
+    pub(super) fn new(server: &'a Server) -> Self {
+        Self { server, author: None }
+    }
+
     /// The subjects that the author of a declaration may read; `None` if it needs none.
     pub(super) async fn for_author(server: &'a Server, caller: &'a Caller, definition: &Definition) -> Option<Self> {
         if !definition.key_format.is_framed() && !definition.value_format.is_framed() {
@@ -63,7 +68,7 @@ pub(super) async fn of_declaration(
 pub(super) fn choose(server: &Server, catalog: &Catalog, action: &mut Action, settings: &mut Overrides) {
     if Session::from_settings(settings.clone()).resolves_schemas() {
         settings.retain(|name, _| !name.starts_with(READER_SETTING_PREFIX));
-        settings.extend(compile::source_readers(action, &catalog.definitions, &ImageVersions { server, author: None }));
+        settings.extend(compile::source_readers(action, &catalog.definitions, &ImageVersions::new(server)));
         Session::from_settings(settings.clone()).apply_readers(action, &catalog.definitions);
     }
 }
@@ -74,8 +79,7 @@ pub(super) fn absent_event_time(server: &Server, catalog: &Catalog, source: &Sou
     let has = |setting: &str| entry.statement.settings.contains_key(setting);
     let definition =
         entry.definition().filter(|_| has(leat_sql_catalog::INFERRED_SETTING) && !has(compile::TYPE_ORIGIN_SETTING))?;
-    let (name, column) =
-        (&source.name, compile::absent_event_time(definition, &ImageVersions { server, author: None })?);
+    let (name, column) = (&source.name, compile::absent_event_time(definition, &ImageVersions::new(server))?);
     Some(format!(
         "The event time of {name} is the timestamp of its records, because '{column}' was inferred as a BIGINT. To \
          use that column, drop the stream {name} and its readers, and create the readers again."
@@ -84,7 +88,7 @@ pub(super) fn absent_event_time(server: &Server, catalog: &Catalog, source: &Sou
 
 /// The warning about a source in JSON Schema whose columns are misspelt, or were renamed or removed.
 pub(super) fn absent_properties(server: &Server, source: &Source) -> Option<String> {
-    let names = compile::absent_properties(source, &ImageVersions { server, author: None });
+    let names = compile::absent_properties(source, &ImageVersions::new(server));
     names.first()?;
     Some(format!(
         "The latest schema of subject {}-value lacks {}, which is null in the records without it.",

@@ -239,6 +239,7 @@ impl DirectDecoder {
             match &column.origin {
                 ColumnOrigin::Key(_) => key.push(index),
                 ColumnOrigin::Value(_) => value.push(index),
+                ColumnOrigin::Encoded(_) => return None,
                 origin => metadata.push((index, origin.clone(), column.data_type.clone())),
             }
         }
@@ -320,7 +321,7 @@ impl DirectDecoder {
                         put_value(out, &name);
                     }
                 }
-                ColumnOrigin::Key(_) | ColumnOrigin::Value(_) => {}
+                ColumnOrigin::Key(_) | ColumnOrigin::Value(_) | ColumnOrigin::Encoded(_) => {}
             }
             spans[*index] = start..out.len();
         }

@@ -23,9 +23,14 @@ pub fn derive(
         .map_err(SchemaError::Incompatible)
 }
 
-/// Whether a schema encodes all times as numbers in the units of their inferred types.
-pub fn has_exact_times(format: SchemaFormat, schema: &Schema) -> bool {
-    matches!(schema, Schema::Avro(schema) if !avro::has_nanos(schema, format.mapping(false, false)))
+/// The paths, such as `$.span.start`, of the times that a schema encodes as a number of nanoseconds.
+/// Long names are shortened.
+pub fn nanosecond_fields(format: SchemaFormat, schema: &Schema) -> Vec<String> {
+    if let Schema::Avro(schema) = schema {
+        avro::nanosecond_fields(schema, format.mapping(false, false))
+    } else {
+        Vec::new()
+    }
 }
 
 /// The type of the whole payload that a schema describes.

@@ -21,7 +21,7 @@ mod writer;
 use leat_values::value::Type;
 
 pub(crate) use self::alignment::path_of;
-pub use self::columns::{derive, has_exact_times, infer};
+pub use self::columns::{derive, infer, nanosecond_fields};
 pub use self::error::SchemaError;
 pub use self::fit::Fit;
 pub(crate) use self::reader::{PayloadReader, schema_header};

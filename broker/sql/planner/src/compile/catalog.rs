@@ -254,8 +254,13 @@ impl Definition {
         self.is_materialized_view
             && old.is_materialized_view
             && self.topic == old.topic
-            && (self.columns != old.columns
+            && (self.columns_without_coercions() != old.columns_without_coercions()
                 || (self.value_format, self.timestamps) != (old.value_format, old.timestamps))
+    }
+
+    /// The columns, as far as they decide how records are read and written.
+    pub fn columns_without_coercions(&self) -> Vec<DefinitionColumn> {
+        self.columns.iter().map(|column| DefinitionColumn { coercions: Vec::new(), ..column.clone() }).collect()
     }
 
     /// Whether a format has a schema or an envelope.
@@ -332,6 +337,10 @@ pub struct DefinitionColumn {
     /// Expressions see its bytes as strings. Only in the copy that one statement is compiled with.
     #[serde(skip)]
     pub is_read_as_text: bool,
+    /// Empty, or an entry for each scalar of its type, except for the keys of maps. Those of an inferred
+    /// source are only in the copy that one statement is compiled with.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub coercions: Vec<Option<super::Coercion>>,
     /// `json`, `real` or `varchar`, with its length, if the column or its elements were declared as that.
     pub pg_type: Option<(PgType, Option<i64>)>,
 }
@@ -352,6 +361,7 @@ impl DefinitionColumn {
             origin,
             computed: None,
             is_read_as_text: false,
+            coercions: Vec::new(),
             pg_type: None,
         }
     }

@@ -143,8 +143,8 @@ pub struct Corrections {
     pub corrects_lenient_functions: bool,
 
     // Revision 1.
-    /// An inferred time that Avro encodes as a number stays a time, and is converted where a number is needed.
-    pub converts_encoded_times: bool,
+    /// An inferred column has one type, and is converted by the operations that need another.
+    pub coerces_inferred_columns: bool,
     /// A hint other than `OPTIONS` is applied or ignored. A refusal would select rules version 2.
     pub accepts_flink_hints: bool,
     /// `\w`, `\d` and `\s` match only ASCII.
@@ -242,7 +242,7 @@ impl Corrections {
             rounds_intervals: revision >= 1,
             has_random: revision >= 1,
             has_quoted_calls: revision >= 1,
-            converts_encoded_times: revision >= 1,
+            coerces_inferred_columns: revision >= 1 && is_revised && version >= 3,
             accepts_flink_hints: revision >= 1,
         }
     }

@@ -80,6 +80,17 @@ impl ResultFields {
         self.columns.push(ResultColumn { name: name.to_owned(), data_type, position });
     }
 
+    /// Removes a field of the value, with its column.
+    pub(super) fn remove_value(&mut self, index: usize) -> Field {
+        self.columns.retain(|it| !matches!(it.position, ResultPosition::Value(other) if other == index));
+        for column in &mut self.columns {
+            if let ResultPosition::Value(other) = &mut column.position {
+                *other -= usize::from(*other > index);
+            }
+        }
+        self.value.remove(index)
+    }
+
     /// Adds a value column, even if the key has the same expression.
     pub(super) fn add_to_value(&mut self, name: &str, TypedExpr { expr, data_type }: TypedExpr) {
         let position = ResultPosition::Value(self.value.len());

@@ -3,7 +3,8 @@
 use super::aggregate::is_aggregate;
 use super::coerce::{cast_to, coerce, common_type};
 use super::context::CompileContext;
-use super::logical::encoded::EncodedTime;
+use super::logical::Hint;
+use super::logical::lineage::Lineage;
 use super::nested::stored_key;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
@@ -93,7 +94,13 @@ pub(super) fn call(
         let map_key_parameter = has_non_string_keys.then(|| types.len().saturating_sub(2));
         let mut body = compile_expr(
             lambda.body,
-            &mut LambdaResolver { outer: &mut *resolver, parameters, map_key_parameter, captures: &mut captures },
+            &mut LambdaResolver {
+                outer: &mut *resolver,
+                collection: &collection.expr,
+                parameters,
+                map_key_parameter,
+                captures: &mut captures,
+            },
         )?;
         if resolver.rules().has_ksql_corrections() {
             fail_on_null_arithmetic(&mut body.expr);
@@ -171,6 +178,8 @@ fn fail_on_null_arithmetic(expr: &mut Expr) -> bool {
 /// captured as columns of the lambda's row.
 struct LambdaResolver<'a> {
     outer: &'a mut dyn Resolver,
+    /// Its elements are the last parameter.
+    collection: &'a Expr,
     parameters: Vec<(Identifier, Type)>,
     /// The index of the parameter that is a non-string map key. The map stores it as a string, so
     /// it has to be cast back.
@@ -199,9 +208,14 @@ impl LambdaResolver<'_> {
 }
 
 impl Resolver for LambdaResolver<'_> {
-    fn encoded_time(&self, expr: &Expr) -> Option<EncodedTime> {
-        let Expr::Column(column) = expr else { return None };
-        self.outer.encoded_time(self.captures.get(column.checked_sub(self.parameters.len())?)?)
+    fn hint(&self, expr: &Expr) -> Hint {
+        let mut row = Lineage::default();
+        if self.rules().has_coercible_columns {
+            row.0.resize(self.parameters.len() - 1, Hint::Plain);
+            row.0.push(self.outer.hint(self.collection).element());
+            row.0.extend(self.captures.iter().map(|capture| self.outer.hint(capture)));
+        }
+        row.expr(expr)
     }
 
     fn rules(&self) -> DialectRules {

@@ -10,6 +10,7 @@ mod call;
 mod catalog;
 mod chain;
 mod coerce;
+mod coercion;
 mod column_namer;
 mod connector;
 mod constraint;
@@ -70,14 +71,16 @@ pub(crate) use call::is_listed_function;
 pub use catalog::{
     Bound, COUNTS_COLUMNS, COUNTS_SUFFIX, Catalog, Definition, DefinitionColumn, Dialect, SourceKind, is_hidden_column,
 };
+pub use coercion::{Coercion, nanosecond_settings};
 pub use connector::{ConnectorDefinition, TABLE_OPTIONS};
 pub use constraint::Constraint;
 pub use context::StatementTime;
 pub use corrections::Corrections;
 pub use insert::{InsertError, NewRecords};
 pub use leat_plan::JOINED_SUFFIX;
+pub use legacy::types::{RELEASED_TYPES_SETTING, needs_released_types};
 pub use legacy::{IncompatiblePlan, version_2};
-pub use logical::{RELEASED_TYPES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
+pub use logical::{TYPE_ORIGIN_SETTING, TypeOrigin};
 pub use operators_table::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, operator_rows};
 pub use request::{Request, compile_request};
 pub use resolution::{Resolution, ResolutionError};

@@ -12,6 +12,7 @@ use super::query::{Item, ItemValue, check_ungrouped};
 use super::scope::{Scope, TypedExpr};
 use super::session::{DialectRules, Session};
 use super::typer::{Resolver, RowResolver, compile_expr, condition, location_of};
+use crate::compile::coercion;
 use crate::sql::{Error, Query};
 use leat_plan::{AggregateCall, Field, Frame, FrameBound, Function, Lag, Over};
 use leat_values::expr::Expr;
@@ -263,7 +264,13 @@ impl OverResolver<'_> {
         let (Some(first), true) = (raw_arguments.first(), raw_arguments.len() <= 3) else {
             return Err(invalid().expected(usage));
         };
-        let typed = compile_expr(first, &mut RowResolver(self.scope))?;
+        let mut typed = compile_expr(first, &mut RowResolver(self.scope))?;
+        let row = &mut RowResolver(self.scope);
+        if row.rules().has_coercible_columns
+            && let Some(default) = raw_arguments.get(2)
+        {
+            [typed, _] = coercion::align([typed, compile_expr(default, row)?], [row, row]);
+        }
         let offset =
             raw_arguments.get(1).map(|offset| compile_expr(offset, &mut RowResolver(self.scope))).transpose()?;
         let offset = match offset {

@@ -8,13 +8,14 @@ use super::scope::{Scope, TypedExpr};
 use super::session::{DialectRules, Session};
 use super::typer::{Resolver, RowResolver, compile_expr, condition};
 use super::{Action, Pull};
+use crate::compile::logical::Hint;
+use crate::optimize::encoded::reads_encoded_field;
 use crate::sql::{Error, Query};
 use leat_formats::schema::{PayloadWriter, Schemas};
 use leat_formats::{Decoder, RecordInput};
 use leat_plan::graph::FatalRows;
 use leat_plan::{Column, ColumnOrigin, Field, Format, Source, StartPosition, TombstonePolicy};
 use leat_values::expr::{CastRules, Comparison, EvalError, Expr};
-use leat_values::logical::LogicalType;
 use leat_values::value::{Type, Value};
 use sqlparser::ast;
 
@@ -22,7 +23,7 @@ use sqlparser::ast;
 struct TableResolver<'a>(RowResolver<'a>, &'a Scope);
 
 impl Resolver for TableResolver<'_> {
-    fn hint(&self, expr: &Expr) -> LogicalType {
+    fn hint(&self, expr: &Expr) -> Hint {
         self.0.hint(expr)
     }
 
@@ -91,13 +92,16 @@ pub(super) fn pull(
             data_type: typed.data_type,
             expr: typed.expr,
         };
-        result_types.push(super::postgresql::result_type(&field, &lineage));
+        result_types.push(super::postgresql::result_type(&field, &lineage, scope.rules));
         super::postgresql::note_interval(&field, scope.rules, context);
         field.expr = super::postgresql::displayed(super::time::displayed(field.expr, &field.data_type, scope.rules));
         columns.push(field);
     }
     if !scope.exploded().is_empty() {
         return Err(Error::at(query.at, "a pull query cannot use EXPLODE or UNNEST"));
+    }
+    if query.min_offsets.is_empty() && columns.iter().map(|it| &it.expr).chain(&filter).any(reads_encoded_field) {
+        return Err(Error::at(query.at, "a pull query cannot read a field as its record encodes it"));
     }
     // Of the pseudo columns, only the first is in a table's state.
     let mut reads_position = false;

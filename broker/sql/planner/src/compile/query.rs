@@ -271,6 +271,7 @@ pub(super) fn scope_of(
     context: &CompileContext,
 ) -> Result<Scope, Error> {
     let mut scope = Scope::new(definition, query.alias(), session, context);
+    scope.allow_coercions([definition]);
     if let Some((array, column)) = query.unnest() {
         let array = compile_expr(array, &mut RowResolver(&scope))?;
         scope.unnest(array, column)?;

@@ -53,6 +53,13 @@ impl ResultType {
         self.json_type.as_ref().unwrap_or(&self.data_type).in_millis().to_string()
     }
 
+    /// Shows the decimals of a field that stand for integers as those.
+    pub(super) fn show_integers(&mut self, field: &leat_plan::Field, hint: &super::logical::Hint) {
+        if let Some(shown) = super::coercion::output::shown_type(field, hint) {
+            self.show_as(&shown);
+        }
+    }
+
     /// Shows decimals as the integers that `released` has in their place.
     pub(super) fn show_as(&mut self, released: &Type) {
         let shown = with_integers_of(self.json_type.as_ref().unwrap_or(&self.data_type), released);

@@ -199,6 +199,12 @@ impl Scope {
         scope
     }
 
+    /// Lets expressions apply the coercions of these sources' columns.
+    pub(super) fn allow_coercions<'a>(&mut self, sources: impl IntoIterator<Item = &'a Definition>) {
+        self.rules.has_coercible_columns =
+            self.rules.corrections.coerces_inferred_columns && sources.into_iter().any(super::coercion::is_coercible);
+    }
+
     /// The scopes of the joined tables; empty without a join.
     pub(super) fn sides(&self) -> &[Scope] {
         &self.sides

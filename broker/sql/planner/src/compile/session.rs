@@ -63,6 +63,8 @@ pub struct DialectRules {
     pub is_in_materialized_view: bool,
     /// A column in scope may be the `TIMESTAMPTZ` of a subquery, so `AT TIME ZONE` needs a cast.
     pub has_zoned_columns: bool,
+    /// The row can have values with a [`Coercion`](super::Coercion).
+    pub has_coercible_columns: bool,
     /// The time zone of the postgresql dialect; UTC in the others.
     pub zone: Zone,
     /// The results are sent in PostgreSQL's protocol.
@@ -283,6 +285,7 @@ impl Session {
             now: self.now,
             is_in_materialized_view: false,
             has_zoned_columns: false,
+            has_coercible_columns: false,
             zone: self
                 .get(ZONE_SETTING)
                 .filter(|_| dialect == Dialect::Postgres)

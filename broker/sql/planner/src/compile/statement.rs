@@ -42,14 +42,11 @@ pub(super) fn compile_once(
         check_table_case(&statement.without_explain().kind, catalog, session)?;
         let with_notices =
             |catalog: &Catalog| context.collect(|| plan(statement, catalog, session, until_end, context));
-        let with_loaded =
-            |catalog: &Catalog| legacy::types::loaded::with_computed_types(statement, catalog, session, with_notices);
-        let mut compiled = legacy::types::released::with_fallback(
-            statement,
-            precise.as_ref().unwrap_or(catalog),
-            session,
-            with_loaded,
-        )?;
+        let sources = precise.as_ref().unwrap_or(catalog);
+        let mut compiled = match session.corrections().coerces_inferred_columns {
+            true => with_notices(super::coercion::annotate(statement, sources, session).as_ref().unwrap_or(sources))?,
+            false => legacy::types::choose(statement, sources, session, &with_notices)?,
+        };
         if let Action::Query(query) = &mut compiled.action {
             query.timestamps.take_if(|_| session.has_standard_encoding());
         }

@@ -13,6 +13,7 @@
 mod canonical;
 mod compatible;
 pub(crate) mod conditions;
+pub(crate) mod encoded;
 mod estimate;
 mod explain;
 mod explain_pattern;

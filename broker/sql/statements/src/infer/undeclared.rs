@@ -296,8 +296,7 @@ fn stream_settings(cx: Context<'_>) -> Overrides {
 async fn compile_registered(cx: Context<'_>, statement: &Statement) -> Result<Definition, Failure> {
     let subjects = crate::schemas::CallerSubjects::open(cx.server(), cx.out.caller()).await?;
     let definition = compile(cx, statement)?;
-    let session = leat_planner::compile::Session::from_settings(cx.settings.clone());
-    Ok(Definition { type_origin: TypeOrigin::of_registered(&definition, &subjects, &session), ..definition })
+    Ok(Definition { type_origin: TypeOrigin::of_registered(&definition, &subjects), ..definition })
 }
 
 pub(super) fn compile(cx: Context<'_>, statement: &Statement) -> Result<Definition, Failure> {

@@ -26,14 +26,34 @@ const DECLARED_DEPTH_MAX: usize = 16;
 /// # Errors
 /// The schema is recursive or too large, or SQL lacks a type for one of its fields.
 pub(crate) fn infer(schema: &Schema, mapping: Mapping) -> Result<LogicalType, String> {
-    let mut inference = Inference { schema, mapping, enclosing: Vec::new(), size: 0, text_depth: DECLARED_DEPTH_MAX };
+    Ok(run(schema, mapping)?.0)
+}
+
+fn run(schema: &Schema, mapping: Mapping) -> Result<(LogicalType, Vec<String>), String> {
+    let mut inference = Inference {
+        schema,
+        mapping,
+        enclosing: Vec::new(),
+        nanos: Vec::new(),
+        size: 0,
+        text_depth: DECLARED_DEPTH_MAX,
+    };
     loop {
         match inference.data_type(schema.root()) {
             Err(_) if mapping.resolves && inference.size > TYPES_MAX && inference.text_depth > 1 => {
-                inference =
-                    Inference { enclosing: Vec::new(), size: 0, text_depth: inference.text_depth - 1, ..inference };
+                inference = Inference {
+                    enclosing: Vec::new(),
+                    nanos: Vec::new(),
+                    size: 0,
+                    text_depth: inference.text_depth - 1,
+                    ..inference
+                };
             }
-            result => return result.map_err(|error| format!("{error}; declare the columns instead")),
+            result => {
+                return result
+                    .map(|it| (it, inference.nanos))
+                    .map_err(|error| format!("{error}; declare the columns instead"));
+            }
         }
     }
 }
@@ -42,6 +62,8 @@ struct Inference<'a> {
     schema: &'a Schema,
     mapping: Mapping,
     enclosing: Vec<NodeId>,
+    /// The paths of the times in nanoseconds. Each field prepends its name when it is complete.
+    nanos: Vec<String>,
     size: usize,
     /// From this depth on, nested types are text.
     text_depth: usize,
@@ -67,6 +89,7 @@ impl Inference<'_> {
             return Err(InvalidPayload::new(format!("the {node} is recursive, which no SQL type is")));
         }
         self.enclosing.push(id);
+        self.nanos.extend(counts_nanos(node, self.mapping).then(String::new));
         let data_type = match &node.kind {
             _ if is_standard && is_variable_decimal(schema, node) => Semantic::VariableScaleDecimal.data_type().into(),
             Kind::Record(record) => {
@@ -155,7 +178,9 @@ impl Inference<'_> {
     fn fields(&mut self, fields: Vec<(String, NodeId)>) -> Result<LogicalType, InvalidPayload> {
         let field = |(name, id): (String, NodeId)| {
             self.size += name.len() / 256;
+            let first = self.nanos.len();
             let data_type = self.data_type(id).map_err(|error| error.in_field(&shorten(&name)))?;
+            self.nanos[first..].iter_mut().for_each(|path| *path = format!(".{}{path}", shorten(&name)));
             Ok((name, data_type))
         };
         fields.into_iter().map(field).collect::<Result<_, _>>().map(LogicalType::Struct)
@@ -223,8 +248,18 @@ fn standard_type(node: &Node, mapping: Mapping) -> LogicalType {
     }
 }
 
-/// Whether a time in the schema has a finer unit than any column.
-pub(crate) fn has_nanos(schema: &Schema, mapping: Mapping) -> bool {
-    let is_finer = |node| matches!(Meaning::of(node, mapping), Meaning::Time(1_001..) | Meaning::Timestamp(1_001..));
-    schema.nodes().iter().any(is_finer)
+/// The paths, such as `$.span.start`, of the inferred times that count nanoseconds.
+pub(crate) fn nanosecond_fields(schema: &Schema, mapping: Mapping) -> Vec<String> {
+    let has_nanos = schema.nodes().iter().any(|node| counts_nanos(node, mapping));
+    has_nanos
+        .then(|| run(schema, mapping).ok())
+        .flatten()
+        .map_or_else(Vec::new, |(_, nanos)| nanos.iter().map(|it| format!("${it}")).collect())
+}
+
+fn counts_nanos(node: &Node, mapping: Mapping) -> bool {
+    matches!(
+        Meaning::of(node, mapping),
+        Meaning::Time(1_001..) | Meaning::Timestamp(1_001..) | Meaning::Duration(1_001..)
+    )
 }

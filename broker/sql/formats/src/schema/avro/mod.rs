@@ -14,7 +14,7 @@ mod types;
 mod write;
 
 pub(crate) use derive::derive;
-pub(crate) use infer::{has_nanos, infer};
+pub(crate) use infer::{infer, nanosecond_fields};
 pub(super) use names::{column_name, qualified_branch_name};
 pub(crate) use read::Reader;
 pub(super) use read::align;

@@ -5,6 +5,7 @@ use super::names::{Kind, kind_of};
 use super::syntax::CallSyntax;
 use super::whole_row::{counted_table, row_marker};
 use crate::compile::coerce::{cast_to, coerce};
+use crate::compile::coercion::{self, Usage};
 use crate::compile::postgresql;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::typer::{RowResolver, compile_expr, condition};
@@ -21,6 +22,20 @@ pub(in crate::compile) fn aggregate_call(
     scope: &Scope,
     call: &ast::Function,
     name: &str,
+    at: Location,
+) -> Result<(AggregateCall, Finalizer), Error> {
+    compile_call(scope, call, name, false, at).or_else(|error| match scope.rules.has_coercible_columns {
+        true => compile_call(scope, call, name, true, at).map_err(|_| error),
+        false => Err(error),
+    })
+}
+
+/// With `coerces`, it is the overload for the arguments after their coercions.
+fn compile_call(
+    scope: &Scope,
+    call: &ast::Function,
+    name: &str,
+    coerces: bool,
     at: Location,
 ) -> Result<(AggregateCall, Finalizer), Error> {
     let context = &scope.context;
@@ -43,6 +58,9 @@ pub(in crate::compile) fn aggregate_call(
     let mut aggregated = None;
     for argument in &compiler.syntax.arguments {
         let mut value = compiler.compile(argument)?;
+        if coerces && let Some(converted) = coercion::implicit(&value, &RowResolver(scope)) {
+            value = converted;
+        }
         aggregated.get_or_insert_with(|| value.expr.clone());
         if compiler.syntax.is_distinct {
             if name == "COUNT" {
@@ -140,7 +158,10 @@ impl CallCompiler<'_> {
 
     /// Compiles an argument or a sort key. `(a, b)` is one value, which is never null.
     pub(super) fn compile(&self, expr: &ast::Expr) -> Result<TypedExpr, Error> {
-        let ast::Expr::Tuple(fields) = expr else { return compile_expr(expr, &mut RowResolver(self.scope)) };
+        let ast::Expr::Tuple(fields) = expr else {
+            let row = &mut RowResolver(self.scope);
+            return Ok(Usage::of_function(self.name).preferred(compile_expr(expr, row)?, row));
+        };
         self.scope.rules.corrections.require_extended_syntax("a row as the argument of an aggregate", self.at)?;
         let fields = fields.iter().map(|field| self.compile(field).map(|value| self.with_one_zero(value)));
         Ok(row_of(fields.collect::<Result<_, _>>()?))

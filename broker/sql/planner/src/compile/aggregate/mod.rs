@@ -27,13 +27,13 @@ use super::scope::{Scope, TypedExpr};
 use super::session::DialectRules;
 use super::typer::{Resolver, RowResolver, compile_expr, location_of};
 use crate::compile::context::CompileContext;
+use crate::compile::logical::Hint;
 use crate::optimize::expressions::columns_of;
 use crate::sql::Error;
 use crate::sql::walk::called_name;
 use leat_plan::{Aggregate, AggregateCall, Function, Window};
 use leat_values::SqlState;
 use leat_values::expr::{Comparison, Expr, NumericType, Operator};
-use leat_values::logical::LogicalType;
 use leat_values::value::{Type, Value};
 use sqlparser::ast;
 use sqlparser::tokenizer::Location;
@@ -184,7 +184,7 @@ pub(super) fn minus_ms(time: Expr, ms: i64) -> Expr {
 }
 
 impl Resolver for GroupResolver<'_> {
-    fn hint(&self, expr: &Expr) -> LogicalType {
+    fn hint(&self, expr: &Expr) -> Hint {
         self.scope.lineage.of_groups(&self.keys, &self.calls).expr(expr)
     }
 

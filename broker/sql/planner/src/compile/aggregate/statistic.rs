@@ -42,7 +42,8 @@ impl CallCompiler<'_> {
 
     /// Whether a decimal stands for an integer, in a dialect in which integers average to a double.
     pub(super) fn averages_as_double(&self, value: &TypedExpr) -> bool {
-        !self.scope.rules.integer_average_is_integer && self.scope.lineage.is_wide_integer(value)
+        !self.scope.rules.integer_average_is_integer
+            && self.scope.lineage.expr(&value.expr).is_wide_integer(&value.data_type)
     }
 
     /// The arguments of a regression, as one.

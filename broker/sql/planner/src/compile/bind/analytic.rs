@@ -6,6 +6,7 @@ use super::relation::{Relation, field_of};
 use super::{Binder, Context};
 use crate::compile::aggregate::{aggregate_call, is_aggregate};
 use crate::compile::coerce::{coerce, common_type};
+use crate::compile::coercion;
 use crate::compile::insert::eval_constant;
 use crate::compile::named_window::resolve_window;
 use crate::compile::over::partition_keys;
@@ -128,7 +129,7 @@ impl Inputs<'_> {
         let one = TypedExpr::new(Expr::Literal(Value::Int(1)), Type::BigInt);
         let offset = arguments.get(1).map_or(Ok(one), |offset| self.integer(offset))?;
         let default = arguments.get(2).map_or(Ok(TypedExpr::new(NULL, Type::Null)), |default| self.compile(default))?;
-        let mut both = [value, default];
+        let mut both = coercion::align([value, default], [&RowResolver(self.scope), &RowResolver(self.scope)]);
         postgresql::align(&mut both, &RowResolver(self.scope), at)?;
         crate::compile::strict::align(&mut both, self.scope.rules, context);
         let [value, default] = both;

@@ -5,7 +5,6 @@ use super::relation::{Relation, Selection, WindowResults, column_of};
 use super::subquery::checks_row_count;
 use super::time::Time;
 use super::{Binder, Changes};
-use crate::compile::logical::lineage::encoded_hints;
 use crate::compile::postgresql;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::notice::{Code, Notice};
@@ -118,11 +117,12 @@ impl Binder<'_> {
         self.add(NodeKind::Calc(Calc { filters: Vec::new(), projection }), vec![relation.node], columns)
     }
 
-    /// Updates the types that expressions over a relation see. Only the postgresql dialect depends on them.
+    /// Updates the types that expressions over a relation see. Only coercions and the postgresql dialect
+    /// depend on them.
     pub(super) fn trace(&self, relation: &mut Relation) {
-        let has_encoded_times = || self.sources().into_iter().flat_map(encoded_hints).next().is_some();
+        relation.scope.allow_coercions(self.sources());
         if relation.scope.traced_node != Some(relation.node)
-            && (relation.scope.rules.has_postgres_types || has_encoded_times())
+            && (relation.scope.rules.has_postgres_types || relation.scope.rules.has_coercible_columns)
         {
             (relation.scope.lineage, relation.scope.traced_node) = (self.lineage(relation.node), Some(relation.node));
         }

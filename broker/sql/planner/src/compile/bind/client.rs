@@ -108,7 +108,7 @@ pub(in crate::compile) fn client_query(
         .map(|field| (postgresql::result_name(&field.name, relation.scope.rules), field.data_type.clone()))
         .collect();
     let lineage = binder.lineage(relation.node);
-    let result_types = all.iter().map(|field| postgresql::result_type(field, &lineage)).collect();
+    let result_types = all.iter().map(|field| postgresql::result_type(field, &lineage, relation.scope.rules)).collect();
     let result_key = |key: &SortKey| {
         Some(SortKey {
             column: all.iter().position(|field| postgresql::is_column(&field.expr, key.column, context))?,

@@ -48,7 +48,8 @@ pub(in crate::compile) fn create(
     };
     if has_pipeline
         && create.columns.is_empty()
-        && let Some(mut window) = PlainWindow::bind(query, catalog, session, context)
+        && let Some(mut window) =
+            PlainWindow::bind(query, catalog, session, context).and_then(|it| it.with_output_types(session))
         && !(session.corrections().hides_keys && window.has_shadowed_key())
     {
         let definition =
@@ -80,6 +81,9 @@ pub(in crate::compile) fn create(
     };
     if session.corrections().hides_keys && selection.relation.record.is_key_unique {
         selection.hide_shadowed_keys();
+    }
+    if has_pipeline {
+        binder.coerce_output(create, &mut selection);
     }
     let (output, definition) = binder.define_output(create, &selection)?;
     let definition = Definition { view: view(std::mem::take(&mut binder.named)), ..definition };

@@ -6,9 +6,11 @@ use super::sink::copies_records;
 use super::{Binder, Changes, PlainWindow};
 use crate::compile::catalog::{Catalog, Definition, Dialect, SourceKind};
 use crate::compile::coerce::coerce_narrowing;
+use crate::compile::coercion;
 use crate::compile::context::CompileContext;
 use crate::compile::insert::resolve_target;
 use crate::compile::insert_select::{match_by_name, match_by_position, set_target};
+use crate::compile::scope::TypedExpr;
 use crate::compile::session::Session;
 use crate::compile::typer::RowResolver;
 use crate::compile::{Action, Compiled, legacy};
@@ -58,6 +60,13 @@ pub(in crate::compile) fn insert(
     let mut output = binder.default_output(&selection);
     set_target(&mut output, target, session);
     binder.compute_lenient_fields(&mut selection)?;
+    binder.trace(&mut selection.relation);
+    if columns.is_empty() && selection.fields.columns.len() > target.columns.len() {
+        let names = Vec::from_iter(target.columns.iter().map(|it| it.name.clone()));
+        let omitted =
+            coercion::output::empty_records(&selection.fields.value, &selection.relation.scope.lineage, &names);
+        binder.omit_empty_records(&mut selection, &omitted);
+    }
     binder.assign_zones(&mut selection, target, columns, query)?;
     match_columns(&mut selection, target, columns, query, session, context)?;
     binder.filter(&mut selection.relation, target.field_checks(&selection.fields.key, &selection.fields.value))?;
@@ -81,11 +90,10 @@ impl Binder<'_> {
         if selection.relation.scope.rules.zone.is_utc() {
             return Ok(());
         }
-        self.trace(&mut selection.relation);
         let (row, columns) =
             (RowResolver(&selection.relation.scope), crate::compile::insert::resolve_columns(columns, target)?);
         for (index, (field, column)) in selection.fields.selected().into_iter().zip(columns).enumerate() {
-            let value = crate::compile::scope::TypedExpr::new(field.expr, field.data_type);
+            let value = TypedExpr::new(field.expr, field.data_type);
             let value = match column.map(|it| PgType::of(&target.columns[it].logical_type)) {
                 Some(PgType::DATE | PgType::TIME) => crate::compile::time::wall_clock(value, &row),
                 to => {
@@ -157,7 +165,11 @@ fn match_columns(
     let mut names = columns.to_vec();
     let rules = relation.scope.rules;
     let convert = if rules.is_strict { crate::compile::strict::assign } else { coerce_narrowing };
-    let assign = |value, to: &Type, at| {
+    let assign = |mut value: TypedExpr, to: &Type, at| {
+        if rules.has_coercible_columns {
+            let hint = relation.scope.hint(&value.expr);
+            value = coercion::assigned(value, &hint, to);
+        }
         let mut value = crate::compile::time::round_literal(value, to, rules, at, context)?;
         // PostgreSQL assigns any number to an integer column, such as the `numeric` sum of a `bigint`.
         if rules.has_postgres_types

@@ -61,7 +61,8 @@ pub(super) fn create(
         return Err(error.expected("AS and another name"));
     }
     binder.check_independent_of_time()?;
-    let selection = binder.choose_view_key(selection)?;
+    let mut selection = binder.choose_view_key(selection)?;
+    binder.coerce_output(create, &mut selection);
     let (output, definition) = binder.define_view_output(create, &selection)?;
     binder.write(selection, output)?;
     let (graph, notices) = binder.finish(false)?;

@@ -15,6 +15,7 @@ mod calc;
 mod changing_over;
 mod check;
 mod client;
+mod coercions;
 mod create;
 mod decorrelate;
 mod distinct_on;
@@ -331,6 +332,7 @@ impl<'a> Binder<'a> {
                 }
             }
         }
+        self.read_encoded_fields();
         let graph = self.optimize().map_err(|error| Error::at(STATEMENT, error.0))?;
         Ok((
             Graph { is_batch: self.is_batch, reconciles_tables: self.session.corrections().reconciles_tables, ..graph },

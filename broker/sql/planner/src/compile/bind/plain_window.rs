@@ -6,6 +6,7 @@ use super::{check, hidden_key, hints, sessions};
 use crate::compile::aggregate::window_time;
 use crate::compile::catalog::{Catalog, Definition, SourceKind};
 use crate::compile::chain::{self, Chain, Input};
+use crate::compile::coercion::output::OutputTypes;
 use crate::compile::context::CompileContext;
 use crate::compile::fields::selected;
 use crate::compile::grouped::{
@@ -23,6 +24,7 @@ use crate::compile::typer::{RowResolver, condition};
 use crate::compile::windowed_source::key_window_kind;
 use crate::compile::{Compiled, ResultColumn, strict};
 use crate::notice::Notice;
+use crate::optimize::encoded::reads_encoded_field;
 use crate::sql::{CreateAs, Error, Identifier, ObjectKind, Query};
 use leat_plan::graph::Graph;
 use leat_plan::{Aggregate, Emit, Field, Format, Output, Placement, Source, StartPosition, TombstonePolicy};
@@ -70,6 +72,12 @@ impl<'a> PlainWindow<'a> {
         let rules = session.rules(source.dialect);
         let output = output_of(source, (&aggregate.key, &aggregate.value), true, Format::Json, rules, context);
         let mut input = Input { source: scanned(flat, source, session), explode: scope.exploded(), filter };
+        let results = aggregate.key.iter().chain(&aggregate.value).map(|it| &it.expr).chain(&aggregate.having);
+        if results.chain(&input.filter).chain(&input.explode).any(reads_encoded_field)
+            || row_expressions(&mut aggregate).any(|it| reads_encoded_field(it))
+        {
+            return None;
+        }
         let used = input.source.event_time.iter_mut().chain(&mut input.filter).chain(&mut input.explode);
         input.source.columns = prune(source, &mut Vec::from_iter(used.chain(row_expressions(&mut aggregate))));
         Some(PlainWindow { query, source, input, aggregate, columns, output, notices })
@@ -111,6 +119,16 @@ impl<'a> PlainWindow<'a> {
     pub(super) fn has_shadowed_key(&self) -> bool {
         let (key, value) = self.fields();
         key.iter().take(self.aggregate.keys.len()).any(|field| hidden_key::is_shadowed(field, value))
+    }
+
+    /// Gives the results the types that a pipeline writes. `None` if that needs further operators.
+    pub(super) fn with_output_types(mut self, session: &Session) -> Option<PlainWindow<'a>> {
+        let types = OutputTypes { lineage: self.lineage(), sources: vec![self.source], session, has_kafka_key: false };
+        if session.corrections().coerces_inferred_columns {
+            self.notices.extend(types.apply(&mut self.aggregate.key, &mut self.aggregate.value));
+        }
+        let (key, value) = self.fields();
+        key.iter().chain(value).all(|it| !reads_encoded_field(&it.expr)).then_some(self)
     }
 
     /// Writes the results to a new table, and returns its definition.

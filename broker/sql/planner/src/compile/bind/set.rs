@@ -5,6 +5,7 @@ use super::rank::unlimited_rank;
 use super::relation::{Relation, column_of, field_of};
 use super::time::{Time, WindowColumns};
 use super::{Binder, Context};
+use crate::compile::coercion;
 use crate::compile::context::CompileContext;
 use crate::compile::postgresql;
 use crate::compile::scope::{Scope, TypedExpr};
@@ -138,6 +139,21 @@ pub(super) fn convert_literals(
     Ok(())
 }
 
+/// Applies the coercions without which a column would have no type in common with another operand's.
+fn coerce_columns(operands: &mut [(Relation, Location)]) {
+    let columns = Vec::from_iter(operands.iter().map(|(operand, _)| declared(operand)));
+    for (operand, _) in operands.iter_mut().filter(|(it, _)| it.scope.rules.has_coercible_columns) {
+        let (lineage, mut column) = (operand.scope.lineage.clone(), 0);
+        operand.scope.for_each_value(&mut |_, value| {
+            let mut others = columns.iter().filter_map(|fields| Some(&fields.get(column)?.data_type));
+            if let Some(other) = others.find(|it| crate::compile::coerce::common_type(it, &value.data_type).is_none()) {
+                *value = coercion::assigned(value.clone(), &lineage.expr(&value.expr), other);
+            }
+            column += 1;
+        });
+    }
+}
+
 /// The time attributes that all operands of a union have at the same positions.
 fn common_time(operands: &[(Relation, Vec<Field>)]) -> Time {
     let column_count = operands[0].1.len();
@@ -192,6 +208,7 @@ impl Binder<'_> {
             for (query, index) in leading.take().map(|query| (query, 0)).into_iter().chain(others) {
                 convert_literals(&mut operands, index, query, context)?;
             }
+            coerce_columns(&mut operands);
             let fields = unify(&operands, context)?;
             let operands: Vec<_> = operands.into_iter().map(|(operand, _)| operand).zip(fields).collect();
             result = match run[0].operator {

@@ -5,6 +5,7 @@ use super::relation::Relation;
 use super::time::Time;
 use super::{Binder, Changes, Context};
 use crate::compile::context::CompileContext;
+use crate::compile::logical::Hint;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
 use crate::compile::time::CLOCK;
@@ -14,14 +15,13 @@ use crate::sql::walk::{contains, function_name};
 use crate::sql::{Error, Query};
 use leat_plan::graph::{JoinKind, NodeKind, TemporalFilter};
 use leat_values::expr::Expr;
-use leat_values::logical::LogicalType;
 use sqlparser::ast;
 use sqlparser::tokenizer::Location;
 
 struct ClockResolver<'a>(RowResolver<'a>);
 
 impl Resolver for ClockResolver<'_> {
-    fn hint(&self, expr: &Expr) -> LogicalType {
+    fn hint(&self, expr: &Expr) -> Hint {
         self.0.hint(expr)
     }
 

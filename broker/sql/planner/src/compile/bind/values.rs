@@ -134,7 +134,8 @@ impl Binder<'_> {
         for (index, field) in selection.fields.selected().into_iter().enumerate() {
             let at = query.select.projection.get(index).and_then(item_expr).map_or(query.at, location_of);
             postgresql::note_interval(&field, selection.relation.scope.rules, self.context);
-            let result_type = postgresql::result_type(&field, &self.lineage(selection.relation.node));
+            let result_type =
+                postgresql::result_type(&field, &self.lineage(selection.relation.node), selection.relation.scope.rules);
             let expr = crate::compile::time::displayed(field.expr, &field.data_type, selection.relation.scope.rules);
             values.push(evaluate(&postgresql::displayed(expr), &[], at)?);
             columns.push((postgresql::result_name(&field.name, selection.relation.scope.rules), result_type));

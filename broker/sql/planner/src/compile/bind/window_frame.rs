@@ -3,6 +3,7 @@
 use super::analytic::Inputs;
 use super::values::evaluate;
 use crate::compile::coerce::{coerce, coerce_pair};
+use crate::compile::coercion;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::optimize::expressions::substitute;
@@ -145,7 +146,15 @@ impl Inputs<'_> {
             )
             .expected("ROWS or GROUPS"));
         };
-        let field = self.fields[key.column].clone();
+        let mut field = self.fields[key.column].clone();
+        if let Ok(TypedExpr { data_type: Type::Integer | Type::BigInt, .. }) = self.compile(offset)
+            && field.data_type != Type::Date
+            && !matches!(field.data_type, Type::Decimal(..))
+        {
+            let hint = self.scope.hint(&field.expr);
+            let number = coercion::assigned(TypedExpr::new(field.expr, field.data_type), &hint, &Type::BigInt);
+            field = super::relation::field_of(field.name, number);
+        }
         let (value, limit, data_type) = shift(&field.data_type, offset, follows != key.is_descending, self.scope)?;
         let [column, limit] = [value, limit].map(|mut expr| {
             substitute(&mut expr, std::slice::from_ref(&field.expr));

@@ -111,7 +111,14 @@ impl Chain {
         Action::Query(Box::new(GraphQuery {
             fatal_rows: FatalRows::None,
             graph: self.graph,
-            result_types: selected.iter().map(|field| lineage.type_of(field).into()).collect(),
+            result_types: selected
+                .iter()
+                .map(|field| {
+                    let mut result = super::ResultType::from(lineage.type_of(field));
+                    result.show_integers(field, &lineage.expr(&field.expr));
+                    result
+                })
+                .collect(),
             columns: selected.into_iter().map(|field| (field.name, field.data_type)).collect(),
             limit,
             is_bounded,

@@ -101,6 +101,7 @@ fn combined_row(stream: &Definition, table: &Definition) -> Definition {
             origin: ColumnOrigin::Value(index),
             computed,
             is_read_as_text: column.is_read_as_text,
+            coercions: Vec::new(),
             pg_type: column.pg_type,
         });
     }

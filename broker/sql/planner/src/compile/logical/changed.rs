@@ -1,13 +1,11 @@
 //! The columns for which release 0.3.0 inferred another type: `BIGINT` for unsigned 64-bit integers, and
 //! the encoded form of what ksqlDB does not know, such as a number for a time in microseconds.
 
-use leat_formats::schema::{has_exact_times, infer};
+use leat_formats::schema::infer;
 use leat_plan::{ColumnOrigin, Conventions, Encoding, Format, SchemaFormat};
 use leat_values::logical::LogicalType;
 
 use super::TypeOrigin;
-use super::encoded::marked;
-use crate::compile::Session;
 use crate::compile::catalog::Definition;
 use crate::compile::schemas::Subjects;
 
@@ -16,11 +14,9 @@ const RELEASED_BYTES_MAX: usize = 16 << 10;
 
 impl TypeOrigin {
     /// The origin of a definition whose columns are inferred from the subject of its topic.
-    pub fn of_registered(definition: &Definition, subjects: &impl Subjects, session: &Session) -> TypeOrigin {
+    pub fn of_registered(definition: &Definition, subjects: &impl Subjects) -> TypeOrigin {
         let latest = subjects.latest(&format!("{}-value", definition.topic)).ok().flatten();
         let latest = definition.value_format.schema_format().zip(latest.as_ref());
-        let has_exact_times = session.corrections().converts_encoded_times
-            && latest.is_some_and(|(format, latest)| has_exact_times(format, &latest.schema));
         let inferred = latest.and_then(|(format, latest)| {
             infer(SchemaFormat { conventions: Conventions::Ksql, resolves: false, ..format }, &latest.schema, None).ok()
         });
@@ -31,7 +27,7 @@ impl TypeOrigin {
         let fields = if let Some(LogicalType::Struct(fields)) = inferred { fields } else { Vec::new() };
         let text = LogicalType::Struct(fields.into_iter().filter(is_changed).collect()).to_string();
         let released = if text.len() <= RELEASED_BYTES_MAX { text } else { String::new() };
-        TypeOrigin::Schema { released, has_exact_times }
+        TypeOrigin::Schema(released)
     }
 }
 
@@ -78,9 +74,7 @@ impl<'a> ChangedColumn<'a> {
             return Vec::new();
         }
         let released = match &source.type_origin {
-            TypeOrigin::Schema { released: text, .. } if let Ok(LogicalType::Struct(fields)) = text.parse() => {
-                Some(fields)
-            }
+            TypeOrigin::Schema(text) if let Ok(LogicalType::Struct(fields)) = text.parse() => Some(fields),
             _ => None,
         };
         let mut changed = Vec::new();
@@ -119,15 +113,5 @@ impl<'a> ChangedColumn<'a> {
             }
         }
         changed
-    }
-
-    /// The column's hint, if it has [encoded times](super::encoded).
-    pub(in crate::compile) fn encoded_hint(&self) -> Option<LogicalType> {
-        let column = &self.source.columns[self.index];
-        // A key has its own schema, unless a pipeline has derived it.
-        let is_exact = matches!(self.source.type_origin, TypeOrigin::Schema { has_exact_times: true, .. })
-            && (self.source.schemas.key.id.is_some() || !matches!(column.origin, ColumnOrigin::Key(_)));
-        Some(marked(&column.logical_type, self.released_type.as_ref()?, is_exact))
-            .filter(|it| *it != column.logical_type)
     }
 }

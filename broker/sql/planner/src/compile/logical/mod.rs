@@ -1,15 +1,14 @@
-//! Logical types in statements. Expressions are typed without them; only `AVG` and encoded times
-//! depend on them.
+//! Logical types in statements: the width, sign or meaning of a value, which the engine does not know.
 //!
 //! ```text
+//!   hint       what is known about one value
 //!   lineage    follows them from the sources to the results
 //!   output     what a pipeline's records say about them
 //!   changed    the columns for which release 0.3.0 inferred other types
-//!   encoded    marks the times among them, which are converted where a number is needed
 //! ```
 
 pub(super) mod changed;
-pub(super) mod encoded;
+mod hint;
 pub(super) mod lineage;
 pub(super) mod output;
 
@@ -19,6 +18,7 @@ use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::hint::Hint;
 use super::scope::TypedExpr;
 use super::session::{DialectRules, Session};
 use crate::sql::TypeName;
@@ -27,10 +27,6 @@ use crate::sql::TypeName;
 /// [`TypeOrigin`]. `SET` does not accept it.
 pub const TYPE_ORIGIN_SETTING: &str = "inferred.types";
 
-/// The setting that the broker stores with a pipeline whose subjects have the types that release 0.3.0
-/// inferred, so that it reads all columns with those. `SET` does not accept it.
-pub const RELEASED_TYPES_SETTING: &str = "released.types";
-
 /// Where the types of a stream's columns come from. The output of a pipeline inherits it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TypeOrigin {
@@ -38,17 +34,9 @@ pub enum TypeOrigin {
     Statement,
     /// The header `leat.columns`.
     Header,
-    /// A registered schema.
-    Schema {
-        /// The text of a struct of the columns for which release 0.3.0 inferred other types.
-        released: String,
-        /// The times of the value are known to be encoded in the units of their types.
-        has_exact_times: bool,
-    },
+    /// A registered schema. Has the text of a struct of the columns for which release 0.3.0 inferred other types.
+    Schema(String),
 }
-
-/// Precedes the setting of an origin with exact times.
-const EXACT_PREFIX: &str = "exact ";
 
 impl TypeOrigin {
     /// The value of [`TYPE_ORIGIN_SETTING`].
@@ -56,8 +44,7 @@ impl TypeOrigin {
         match self {
             TypeOrigin::Statement => "statement".to_owned(),
             TypeOrigin::Header => "header".to_owned(),
-            TypeOrigin::Schema { released, has_exact_times: true } => format!("{EXACT_PREFIX}{released}"),
-            TypeOrigin::Schema { released, .. } => released.clone(),
+            TypeOrigin::Schema(released) => released.clone(),
         }
     }
 
@@ -65,10 +52,7 @@ impl TypeOrigin {
         match session.get(TYPE_ORIGIN_SETTING).filter(|_| session.corrections().has_logical_types) {
             None | Some("statement") => TypeOrigin::Statement,
             Some("header") => TypeOrigin::Header,
-            Some(text) => {
-                let exact = text.strip_prefix(EXACT_PREFIX);
-                TypeOrigin::Schema { released: exact.unwrap_or(text).to_owned(), has_exact_times: exact.is_some() }
-            }
+            Some(released) => TypeOrigin::Schema(released.to_owned()),
         }
     }
 }
@@ -97,7 +81,8 @@ pub(super) fn cast(value: TypedExpr, name: &TypeName, lenient: bool, rules: Dial
         LogicalType::Binary(_) => LogicalType::Bytes,
         other => other.clone(),
     });
-    let applies = name.is_extension || (rules.is_strict && (!rules.has_postgres_types || lineage::is_local(&target)));
+    let applies =
+        name.is_extension || (rules.is_strict && (!rules.has_postgres_types || Hint::from(&target).is_local()));
     if !applies || target.is_plain() {
         return value;
     }

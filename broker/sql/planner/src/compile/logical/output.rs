@@ -29,6 +29,11 @@ impl Definition {
         if session.corrections().has_logical_types {
             for (column, field) in self.columns.iter_mut().zip(key.iter().chain(value)) {
                 column.logical_type = lineage.type_of(field);
+                let coercions =
+                    crate::compile::coercion::output::inherited(&lineage.expr(&field.expr), &field.data_type);
+                if coercions.iter().any(Option::is_some) {
+                    column.coercions = coercions;
+                }
             }
             self.type_origin =
                 sources.iter().map(|source| source.type_origin.clone()).max().unwrap_or(TypeOrigin::Statement);

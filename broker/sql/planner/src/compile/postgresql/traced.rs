@@ -15,7 +15,6 @@ use super::json;
 use super::operand::{Kind, Operand, constant};
 use crate::compile::context::CompileContext;
 use crate::compile::logical::conform;
-use crate::compile::logical::encoded;
 use crate::compile::logical::lineage::Lineage;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
@@ -42,15 +41,19 @@ pub(in crate::compile) fn with_type(name: &str, value: Expr, logical_type: Logic
 }
 
 pub(in crate::compile) fn logical_type(value: &TypedExpr, resolver: &dyn Resolver) -> LogicalType {
-    narrow_type(&value.expr).unwrap_or_else(|| encoded::unmarked(&resolver.hint(&value.expr)).refine(&value.data_type))
+    narrow_type(&value.expr).unwrap_or_else(|| resolver.hint(&value.expr).refine(&value.data_type))
 }
 
 pub(in crate::compile) fn pg_type(value: &TypedExpr, resolver: &dyn Resolver) -> PgType {
     PgType::of(&logical_type(value, resolver))
 }
 
-pub(in crate::compile) fn result_type(field: &Field, lineage: &Lineage) -> ResultType {
-    let result = ResultType::from(encoded::unmarked(&lineage.expr(&field.expr)).refine(&field.data_type));
+pub(in crate::compile) fn result_type(field: &Field, lineage: &Lineage, rules: DialectRules) -> ResultType {
+    let hint = lineage.expr(&field.expr);
+    let mut result = ResultType::from(hint.refine(&field.data_type));
+    if rules.corrections.coerces_inferred_columns {
+        result.show_integers(field, &hint);
+    }
     match (&field.expr, narrow_type(&field.expr)) {
         (Expr::Call(function, ..), _) if function.name() == "INTERVAL_OUTPUT" => result.with_pg_type(PgType::INTERVAL),
         (_, Some(narrow)) => result.with_pg_type(PgType::of(&narrow)),
@@ -76,7 +79,7 @@ pub(in crate::compile) fn marked_like(copy: TypedExpr, original: &Expr, resolver
     let unchecked = |it: &LogicalType| {
         if matches!(it, LogicalType::Uuid | LogicalType::SmallInt) { PgType::of(it).exactly(None) } else { it.clone() }
     };
-    match encoded::unmarked(&resolver.hint(original)).refine(&copy.data_type).map_scalars(&unchecked) {
+    match resolver.hint(original).refine(&copy.data_type).map_scalars(&unchecked) {
         plain if plain.is_plain() => copy,
         logical_type => TypedExpr::new(conform(copy.expr, logical_type), copy.data_type),
     }

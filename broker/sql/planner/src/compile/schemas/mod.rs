@@ -95,9 +95,9 @@ pub(super) enum Part {
 }
 
 impl Part {
-    const ALL: [Part; 2] = [Part::Key, Part::Value];
+    pub(super) const ALL: [Part; 2] = [Part::Key, Part::Value];
 
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         ["key", "value"][self as usize]
     }
 
@@ -109,7 +109,7 @@ impl Part {
         if self == Part::Key { &mut schemas.key } else { &mut schemas.value }
     }
 
-    fn subject(self, topic: &str, schema: &PayloadSchema) -> String {
+    pub(super) fn subject(self, topic: &str, schema: &PayloadSchema) -> String {
         schema.subject.clone().unwrap_or_else(|| format!("{topic}-{}", self.name()))
     }
 }

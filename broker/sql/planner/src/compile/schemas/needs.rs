@@ -240,6 +240,18 @@ impl SchemaNeed {
             || matches!(self.extension_of(&latest.schema), Some(Candidate::Text(text)) if is_compatible(&text))
     }
 
+    /// The setting that says which types the subject has for the columns, unless it has theirs.
+    pub fn registered_types(&self, subjects: &impl Subjects) -> Option<(String, String)> {
+        let latest = subjects.latest(&self.subject).ok()?.filter(|it| !self.has_same_columns(&it.schema))?;
+        let mut fields = match infer(self.format, &latest.schema, self.schema.full_name.as_deref()).ok()? {
+            LogicalType::Struct(fields) if !self.is_unwrapped => fields,
+            whole => vec![(self.fields.first()?.0.clone(), whole)],
+        };
+        fields.retain(|(name, _)| self.fields.iter().any(|it| it.0.eq_ignore_ascii_case(name)));
+        let setting = crate::compile::coercion::output::REGISTERED_TYPES_SETTINGS[self.part as usize];
+        Some((setting.to_owned(), LogicalType::Struct(fields).to_string()))
+    }
+
     /// How many columns and nested fields have another type in the latest schema of the subject.
     pub fn changed_type_count(&self, subjects: &impl Subjects) -> usize {
         let Ok(Some(latest)) = subjects.latest(&self.subject) else { return 0 };

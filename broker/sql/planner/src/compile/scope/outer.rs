@@ -2,11 +2,12 @@
 
 use super::Scope;
 use crate::compile::bind::{is_aggregate_call, is_subquery};
+use crate::compile::logical::Hint;
+use crate::compile::logical::lineage::Lineage;
 use crate::sql::{Error, ErrorKind, Identifier};
 use leat_plan::Field;
 use leat_values::SqlState;
 use leat_values::expr::Expr;
-use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::ast;
 use std::rc::Rc;
@@ -79,16 +80,17 @@ impl Scope {
     }
 
     /// The lineage of an expression, also over enclosing queries and the right side of a join.
-    pub(in crate::compile) fn hint(&self, expr: &Expr) -> LogicalType {
+    pub(in crate::compile) fn hint(&self, expr: &Expr) -> Hint {
         if self.outer.is_none() && self.right_lineage.is_none() {
             return self.lineage.expr(expr);
         }
-        let mut expr = expr.clone();
-        self.mark_foreign_columns(&mut expr);
-        self.lineage.expr(&expr)
+        let (mut expr, mut row) = (expr.clone(), Lineage::default());
+        self.gather_columns(&mut expr, &mut row);
+        row.expr(&expr)
     }
 
-    fn mark_foreign_columns(&self, expr: &mut Expr) {
+    /// Turns each column that an expression refers to, wherever it is, into a column of `row`.
+    fn gather_columns(&self, expr: &mut Expr, row: &mut Lineage) {
         let hint = match (&*expr, &self.right_lineage) {
             (Expr::Column(column), Some((first, right))) if column >= first => {
                 right.expr(&Expr::Column(column - first))
@@ -98,9 +100,11 @@ impl Scope {
             {
                 outer.lineage.expr(&Expr::Column(*column))
             }
-            _ => return expr.for_each_child_mut(&mut |child| self.mark_foreign_columns(child)),
+            (Expr::Column(_), _) => self.lineage.expr(expr),
+            _ => return expr.for_each_child_mut(&mut |child| self.gather_columns(child, row)),
         };
-        *expr = crate::compile::logical::conform(expr.clone(), hint);
+        *expr = Expr::Column(row.0.len());
+        row.0.push(hint);
     }
 
     /// The level of the query that has a column.

@@ -119,8 +119,7 @@ pub(super) fn add_columns(
         {
             let typed = compile_expr(expr, &mut RowResolver(&Scope::new(definition, None, session, context)))?;
             definition.columns[index].logical_type =
-                logical::encoded::unmarked(&Lineage::of_definition(definition).expr(&typed.expr))
-                    .refine(&typed.data_type);
+                Lineage::of_definition(definition).expr(&typed.expr).refine(&typed.data_type);
             definition.columns[index].data_type = typed.data_type;
             definition.columns[index].computed = Some(typed.expr);
         }

@@ -6,7 +6,6 @@
 mod arithmetic;
 mod cast;
 mod clock;
-mod encoded;
 mod field;
 mod function;
 mod interval;
@@ -26,7 +25,6 @@ pub(super) use cast::{
     typed_literal,
 };
 pub(super) use clock::{CLOCK, CLOCK_USAGE, clock_comparisons, current_time, is_clock_call, selects_clock};
-pub(super) use encoded::{align_encoded, cast_operand};
 pub(super) use function::compile_call;
 pub(super) use interval::{
     compare_with_months, has_interval_parts, interval_text, interval_value, is_month_interval, is_unit_or_months,
@@ -56,6 +54,16 @@ use sqlparser::tokenizer::Location;
 
 pub(super) fn is_temporal(data_type: &Type) -> bool {
     matches!(data_type, Type::Timestamp | Type::Date | Type::Time | Type::Interval) || data_type.is_micros()
+}
+
+/// A timestamp as JSON Schema encodes it.
+pub(super) fn iso_text(timestamp: &TypedExpr) -> Expr {
+    call("STRFTIME_MICROS", [to_micros(timestamp.clone()).expr, text("%Y-%m-%dT%H:%M:%S.%fZ")])
+}
+
+/// The integer that is nearest to a double, as the product of an interval is.
+pub(super) fn rounded(double: Expr) -> Expr {
+    call("MULTIPLY_INTERVAL", [int(1), double])
 }
 
 fn call<const N: usize>(name: &str, arguments: [Expr; N]) -> Expr {

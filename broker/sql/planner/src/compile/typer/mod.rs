@@ -13,6 +13,7 @@ pub(super) use self::predicates::condition;
 use self::predicates::predicate;
 pub(super) use self::resolver::{ConstantResolver, Resolver, RowResolver};
 use super::coerce::{cast_with, unify};
+use super::coercion::{self, Usage};
 use super::nested::{chain, compile_arrow, resolve_root};
 use super::number::{literal, typed_string};
 use super::scope::TypedExpr;
@@ -50,11 +51,19 @@ fn check_size(size: usize, expr: &ast::Expr, rules: DialectRules) -> Result<(), 
 }
 
 fn compile_any_size(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
-    let context = &resolver.context();
     super::call::check_edition(expr, resolver.rules().corrections)?;
     if let Some(whole) = resolver.compile_whole(expr)? {
         return Ok(whole);
     }
+    match resolver.rules().has_coercible_columns.then(|| Usage::of(expr)).flatten() {
+        Some(usage) => coercion::resolve(usage, None, resolver, &|_, operands| compile_operation(expr, operands)),
+        None => compile_operation(expr, resolver),
+    }
+}
+
+/// Compiles an expression with its operands as the resolver gives them.
+pub(super) fn compile_operation(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let context = &resolver.context();
     // First, so that a built-in function of a later release does not change a stored statement.
     if let Some(inlined) = super::user_function::compile_call(expr, resolver)? {
         return Ok(inlined);
@@ -104,7 +113,7 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
             if resolver.rules().has_postgres_types
                 && let Some(cast) = postgresql::Cast::new(inner, &data_type.to_string()) =>
         {
-            let operand = time::cast_operand(inner, data_type, resolver)?;
+            let operand = compile_expr(inner, resolver)?;
             match kind {
                 ast::CastKind::Cast | ast::CastKind::DoubleColon => cast.apply(operand, resolver),
                 _ => cast.try_apply(operand, resolver),
@@ -115,7 +124,7 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
                 postgresql::parse_target(&data_type.to_string(), resolver.rules(), location_of(inner), context)? =>
         {
             let lenient = !matches!(kind, ast::CastKind::Cast | ast::CastKind::DoubleColon);
-            let mut operand = time::cast_operand(inner, data_type, resolver)?;
+            let mut operand = compile_expr(inner, resolver)?;
             if to.data_type == Type::String {
                 operand = postgresql::to_text(inner, operand, resolver)?;
             }
@@ -124,7 +133,7 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
         ast::Expr::Cast { kind, expr: inner, data_type, .. } => {
             let rules = resolver.rules();
             let type_name = parse_type_name(&data_type.to_string(), location_of(inner))?;
-            let operand = time::cast_operand(inner, data_type, resolver)?;
+            let operand = compile_expr(inner, resolver)?;
             let target_type = strict::cast_target(&operand, &type_name, rules, context);
             let target_type = time::cast_target(&operand, data_type, target_type, rules, context);
             conventions::check_cast(&operand, &target_type, rules, context);

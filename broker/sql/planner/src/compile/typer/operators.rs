@@ -5,6 +5,7 @@ use super::location::location_of;
 use super::predicates::null_to_false;
 use super::resolver::Resolver;
 use crate::compile::coerce::{coerce, coerce_pair, common_type};
+use crate::compile::coercion::{self, Usage};
 use crate::compile::context::CompileContext;
 use crate::compile::number::{arithmetic, is_number, negate};
 use crate::compile::scope::TypedExpr;
@@ -79,7 +80,13 @@ pub(super) fn binary(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Ty
         }
     };
     while let Some(operation) = pending_operations.pop() {
-        result = apply_operator(result, operation, at, resolver)?;
+        let (left, op, right) = operation;
+        result = match Usage::of_operator(op, right).filter(|_| resolver.rules().has_coercible_columns) {
+            Some(usage) => coercion::resolve(usage, Some((left, result)), resolver, &|leading, operands| {
+                apply_operator(leading[0].clone(), operation, at, operands)
+            })?,
+            None => apply_operator(result, operation, at, resolver)?,
+        };
     }
     Ok(result)
 }
@@ -101,7 +108,6 @@ pub(in crate::compile) fn apply_operator(
         return Ok(shifted);
     }
     let mut right = compile_expr(right_source, resolver)?;
-    time::align_encoded(op, [(left_source, &mut left), (right_source, &mut right)], resolver);
     if let Some(result) = postgresql::json::operator(op, &left, &right, resolver, at)? {
         return Ok(result);
     }

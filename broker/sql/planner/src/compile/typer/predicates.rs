@@ -55,7 +55,6 @@ pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result
             let value = compile_expr(operand, resolver)?;
             let mut operands = [value, compile_expr(low, resolver)?, compile_expr(high, resolver)?];
             let sources = [&**operand, &**low, &**high];
-            time::align_encoded(&ast::BinaryOperator::LtEq, sources.into_iter().zip(&mut operands), resolver);
             operands = postgresql::align_compared(operands, resolver, location_of(expr))?;
             postgresql::infer_alike(&operands, context);
             if postgresql::applies(rules, &operands) {
@@ -87,7 +86,6 @@ pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result
                 });
             }
             let sources = || std::iter::once(&**operand).chain(values);
-            time::align_encoded(&ast::BinaryOperator::Eq, sources().zip(&mut operands), resolver);
             operands = postgresql::align_compared(operands, resolver, location_of(expr))?;
             postgresql::infer_alike(&operands, context);
             time::align_operands(sources().zip(&mut operands), rules, context)?;

@@ -3,7 +3,7 @@
 use super::compile_expr;
 use super::location::{UNKNOWN_LOCATION, location_of};
 use crate::compile::context::CompileContext;
-use crate::compile::logical::encoded::EncodedTime;
+use crate::compile::logical::Hint;
 use crate::compile::logical::lineage::Lineage;
 use crate::compile::nested::field;
 use crate::compile::scope::{Scope, TypedExpr};
@@ -12,7 +12,6 @@ use crate::sql::Error;
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::expr::function::CUBE;
-use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::ast;
 use sqlparser::tokenizer::Location;
@@ -25,12 +24,8 @@ pub(in crate::compile) trait Resolver {
     /// The context of the statement that contains the expression.
     fn context(&self) -> CompileContext;
     /// What is known about the logical type of a compiled expression; see [`Lineage`].
-    fn hint(&self, expr: &Expr) -> LogicalType {
+    fn hint(&self, expr: &Expr) -> Hint {
         Lineage::default().expr(expr)
-    }
-    /// Whether a compiled expression is a time that its source encodes as a number.
-    fn encoded_time(&self, expr: &Expr) -> Option<EncodedTime> {
-        EncodedTime::of(&self.hint(expr))
     }
     /// Lets the resolver replace a whole expression, such as a GROUP BY key, with one column.
     /// Returns `None` to have its subexpressions compiled instead.
@@ -83,7 +78,7 @@ impl Resolver for ConstantResolver<'_> {
 pub(in crate::compile) struct RowResolver<'a>(pub(in crate::compile) &'a Scope);
 
 impl Resolver for RowResolver<'_> {
-    fn hint(&self, expr: &Expr) -> LogicalType {
+    fn hint(&self, expr: &Expr) -> Hint {
         self.0.hint(expr)
     }
 
@@ -118,7 +113,11 @@ impl Resolver for RowResolver<'_> {
                     }
                     None => self.0.column(&first)?,
                 };
-                path.try_fold(column, |typed, name| field(typed, &name, self.0.rules, &self.context()))
+                path.try_fold(column, |typed, name| {
+                    let is_text = typed.data_type == Type::String;
+                    let record = is_text.then(|| crate::compile::coercion::implicit(&typed, self)).flatten();
+                    field(record.unwrap_or(typed), &name, self.0.rules, &self.context())
+                })
             }
             _ => Err(Error::unsupported(location_of(expr), "this is not supported here")),
         }

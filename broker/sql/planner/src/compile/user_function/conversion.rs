@@ -2,6 +2,7 @@
 
 use crate::compile::coerce::{coerce_narrowing, precision_and_scale};
 use crate::compile::context::CompileContext;
+use crate::compile::logical::Hint;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::ConstantResolver;
@@ -10,7 +11,6 @@ use crate::compile::{parameters, postgresql, time};
 use crate::sql::Error;
 use leat_values::SqlState;
 use leat_values::expr::Expr;
-use leat_values::logical::LogicalType;
 use leat_values::value::{Type, Value};
 use sqlparser::ast;
 use sqlparser::tokenizer::{Location, Span};
@@ -36,7 +36,7 @@ impl Resolver for OperandResolver<'_> {
         self.0.origin.context()
     }
 
-    fn hint(&self, expr: &Expr) -> LogicalType {
+    fn hint(&self, expr: &Expr) -> Hint {
         self.0.origin.hint(expr)
     }
 

@@ -66,6 +66,15 @@ pub static ORDINAL: Function = strict(&["ORDINAL"], &[Parameter::Double], Return
 /// Returns its argument, as a value of the type in its [`CallContext::Logical`].
 pub static CONFORM: Function = strict(&["CONFORM"], &[Any], Returns::First, Eval::Plain(|v| Ok(Value::clone(&v[0]))));
 
+/// Stands for the field that its first argument was read from, as the type that the third names. The
+/// optimizer replaces it if it finds that field; otherwise it returns its second argument.
+pub static ENCODED_FIELD: Function =
+    strict(&["ENCODED_FIELD"], &[Any, Any, Text], Returns::First, Eval::Plain(|v| Ok(Value::clone(&v[1]))));
+
+/// Returns a number. The other arguments tell the compiler which type it counts, and whether in nanoseconds.
+pub static TIME_COUNT: Function =
+    strict(&["TIME_COUNT"], &[Any, Text, Any], Returns::First, Eval::Plain(|v| Ok(Value::clone(&v[0]))));
+
 /// Returns true, or fails for a null in the column that the second argument names.
 pub static CHECK_NOT_NULL: Function = Function {
     takes_null: true,

@@ -3,6 +3,7 @@
 use crate::compile::bind::calc::{boolean, not, uses_column};
 use crate::compile::bind::relation::Relation;
 use crate::compile::coerce::coerce_pair;
+use crate::compile::coercion;
 use crate::compile::context::CompileContext;
 use crate::compile::query::implicit_name;
 use crate::compile::scope::{Scope, TypedExpr};
@@ -145,7 +146,8 @@ impl Condition {
         };
         if let Some((first, second, nulls_match)) = operands {
             let compile = |expr: &ast::Expr| compile_expr(expr, &mut RowResolver(scope));
-            let values = [compile(first)?, compile(second)?];
+            let values =
+                coercion::align([compile(first)?, compile(second)?], [&RowResolver(scope), &RowResolver(scope)]);
             let [a, b] =
                 crate::compile::postgresql::align_compared(values, &RowResolver(scope), location_of(conjunct))?;
             let (first, second) = ((&**first, a), (&**second, b));

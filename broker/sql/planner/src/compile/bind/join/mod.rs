@@ -19,6 +19,7 @@ use super::relation::{Record, Relation};
 use super::subquery::is_subquery;
 use super::time::{Time, WindowColumns};
 use super::{Binder, Context, STATEMENT};
+use crate::compile::coercion;
 use crate::compile::scope::Scope;
 use crate::compile::typer::{self, RowResolver};
 use crate::optimize::conditions::{factored, is_fallible, prefilter};
@@ -90,7 +91,7 @@ impl Binder<'_> {
         for name in &using_columns(clause, &sides) {
             let [left, right] = [0, 1].map(|side| sides[side].scope.column(name));
             let rows = sides.each_ref().map(|side| RowResolver(&side.scope));
-            let mut columns = [left?, right?];
+            let mut columns = coercion::align([left?, right?], [&rows[0], &rows[1]]);
             if columns.iter().any(|column| column.data_type.is_timestamp()) {
                 columns = crate::compile::postgresql::align_across(columns, [&rows[0], &rows[1]], name.at)?;
             }

@@ -6,13 +6,13 @@ use crate::compile::aggregate::is_aggregate;
 use crate::compile::bind::is_subquery;
 use crate::compile::call::arguments;
 use crate::compile::context::CompileContext;
+use crate::compile::logical::Hint;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, RowResolver, compile_expr, location_of};
 use crate::sql::walk::operands;
 use crate::sql::{Error, Identifier, to_identifier};
 use leat_values::expr::Expr;
-use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::ast;
 use sqlparser::tokenizer::Location;
@@ -67,7 +67,7 @@ impl Resolver for ArgumentResolver<'_> {
         self.input.context.clone()
     }
 
-    fn hint(&self, expr: &Expr) -> LogicalType {
+    fn hint(&self, expr: &Expr) -> Hint {
         self.input.hint(expr)
     }
 

@@ -7,6 +7,7 @@ use crate::compile::aggregate::{aggregate_call, counted_table, is_aggregate};
 use crate::compile::bind::calc::NULL;
 use crate::compile::call::arguments;
 use crate::compile::context::CompileContext;
+use crate::compile::logical::Hint;
 use crate::compile::postgresql::retyped;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
@@ -18,7 +19,6 @@ use crate::sql::{Error, MatchClause};
 use leat_plan::graph::{Measure, Navigation, Reference, RowsPerMatch};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
-use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 use sqlparser::tokenizer::Location;
@@ -229,7 +229,7 @@ impl Resolver for MatchResolver<'_> {
         self.scope.context.clone()
     }
 
-    fn hint(&self, expr: &Expr) -> LogicalType {
+    fn hint(&self, expr: &Expr) -> Hint {
         let measures = self.references.iter().map(|(measure, _)| measure);
         self.scope.lineage.of_measures(measures, self.time.as_ref().map(|(column, _)| *column)).expr(expr)
     }

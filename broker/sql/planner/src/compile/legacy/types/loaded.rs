@@ -10,9 +10,10 @@ use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::ast;
 
+use super::RELEASED_TYPES_SETTING;
 use super::released::has_word;
 use crate::compile::catalog::{Catalog, Definition, DefinitionColumn};
-use crate::compile::logical::{RELEASED_TYPES_SETTING, TypeOrigin, conform};
+use crate::compile::logical::{TypeOrigin, conform};
 use crate::compile::scope::TypedExpr;
 use crate::compile::{Action, Compiled, Session};
 use crate::notice::{Code, Notice};
@@ -23,7 +24,7 @@ use crate::sql::{Error, Query, Statement, StatementKind, TableKind, parse_type};
 const ATTEMPTS_MAX: usize = 8;
 
 /// Compiles a statement with wide integers where it computes, and with text for bytes where it needs text.
-pub(in crate::compile) fn with_computed_types(
+pub(super) fn with_computed_types(
     statement: &Statement,
     catalog: &Catalog,
     session: &Session,

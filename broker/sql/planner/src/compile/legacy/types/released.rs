@@ -1,5 +1,5 @@
 //! A statement that computes with a column as with the type that release 0.3.0 inferred still reads it as
-//! that, with a notice. New statements need that for [encoded times](super::encoded) only as a last resort.
+//! that, with a notice.
 //!
 //! The choice depends only on the statement and its sources, so a stored statement repeats it.
 
@@ -10,12 +10,12 @@ use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::ast;
 
+use super::RELEASED_TYPES_SETTING;
 use crate::compile::catalog::{Catalog, Definition};
 use crate::compile::coerce::precision_and_scale;
+use crate::compile::logical::TypeOrigin;
 use crate::compile::logical::changed::ChangedColumn;
-use crate::compile::logical::{RELEASED_TYPES_SETTING, TypeOrigin};
 use crate::compile::{Action, Compiled, ResultType, Session};
-use crate::notice::{Code, Notice};
 use crate::sql::walk::{find_all, function_name};
 use crate::sql::{Error, Query, Statement, StatementKind, parse_type};
 
@@ -23,7 +23,7 @@ use crate::sql::{Error, Query, Statement, StatementKind, parse_type};
 const ATTEMPTS_MAX: usize = 16;
 
 /// Compiles a statement with the types of `catalog`, or else with as few released ones as it needs.
-pub(in crate::compile) fn with_fallback(
+pub(super) fn with_fallback(
     statement: &Statement,
     catalog: &Catalog,
     session: &Session,
@@ -39,13 +39,7 @@ pub(in crate::compile) fn with_fallback(
     let needs_all = session.get(RELEASED_TYPES_SETTING).is_some();
     // The target of an INSERT has types for the columns of `*` too.
     let text = (!needs_all && statement.without_explain().kind.insert_target().is_none()).then_some(&*statement.text);
-    let mut all = changed_columns(query, text, catalog);
-    let converts =
-        |column: &ChangedColumn<'_>| session.corrections().converts_encoded_times && column.encoded_hint().is_some();
-    // A selected difference of encoded times was a number.
-    if !needs_all && current.as_ref().is_ok_and(|it| !result_types(&it.action).iter().any(Type::is_interval)) {
-        all.retain(|column| !converts(column));
-    }
+    let all = changed_columns(query, text, catalog);
     let unsigned = all.iter().filter(|column| column.is_unsigned).cloned().collect();
     let mut without_empty = Vec::new();
     if text.is_none() && all.iter().any(|column| column.without_empty_records().is_some()) {
@@ -56,12 +50,10 @@ pub(in crate::compile) fn with_fallback(
         return current;
     };
     let expected = result_types(&chosen.action);
-    let is_needed = |column: &ChangedColumn<'_>| {
-        needs_all || (!column.is_unsigned && !converts(column) && casts_to_number(query, column))
-    };
+    let is_needed = |column: &ChangedColumn<'_>| needs_all || (!column.is_unsigned && casts_to_number(query, column));
     // A selected interval cannot be told from a difference of times.
     let prefers_current = columns.iter().any(ChangedColumn::has_interval)
-        || columns.iter().all(|column| !matches!(column.source.type_origin, TypeOrigin::Schema { .. }));
+        || columns.iter().all(|column| !matches!(column.source.type_origin, TypeOrigin::Schema(_)));
     if let Ok(compiled) = &mut current
         && !columns.iter().any(is_needed)
         && (keeps_results(&mut compiled.action, &expected) || prefers_current)
@@ -82,11 +74,7 @@ pub(in crate::compile) fn with_fallback(
     if let Ok(Compiled { action: Action::Create { definition, .. }, .. }) = &current
         && has_unsigned_kafka_key(definition)
     {
-        chosen.notices.push(Notice::warning(
-            Code::RejectedRows,
-            "the key format KAFKA has only signed integers, so rows with a key from 2^63 on are rejected. \
-             WITH (key_format='JSON') keeps them.",
-        ));
+        chosen.notices.push(crate::compile::coercion::output::SIGNED_KEY);
     }
     Ok(chosen)
 }

@@ -1,0 +1,133 @@
+//! Gives the columns of a statement's sources their coercions, which depend on the source alone.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use leat_formats::schema::nanosecond_fields;
+use leat_plan::ColumnOrigin;
+use leat_values::expr::shorten;
+use leat_values::logical::LogicalType;
+use leat_values::value::Type;
+
+use super::{Coercion, Conversion, Unit};
+use crate::compile::catalog::{Catalog, Definition};
+use crate::compile::logical::changed::ChangedColumn;
+use crate::compile::schemas::{Part, SubjectVersions};
+use crate::compile::time::is_temporal;
+use crate::compile::{SCHEMA_SETTING_PREFIX, Session, TypeOrigin};
+use crate::sql::Statement;
+
+/// Whether an expression over the columns can have a coercion.
+pub(in crate::compile) fn is_coercible(source: &Definition) -> bool {
+    let is_unsigned = |it: &LogicalType| *it == LogicalType::UnsignedBigInt;
+    source.columns.iter().any(|it| !it.coercions.is_empty() || it.logical_type.contains(&is_unsigned))
+}
+
+/// The inferred streams and tables that a statement reads, also through views.
+fn inferred_sources<'a>(statement: &Statement, catalog: &'a Catalog) -> Vec<&'a Definition> {
+    let named = statement.without_explain().kind.source_names().into_iter().filter_map(|name| catalog.find(name));
+    let all = named.flat_map(|it| it.view.iter().flat_map(|view| view.inputs()).chain([it]));
+    all.filter(|it| it.type_origin != TypeOrigin::Statement).collect()
+}
+
+fn nanosecond_setting(source: &Definition, part: Part) -> String {
+    format!("{SCHEMA_SETTING_PREFIX}nanoseconds.{}.{}", part.name(), source.topic)
+}
+
+/// The settings that list the fields in nanoseconds of a statement's sources. No column's type shows that unit.
+pub fn nanosecond_settings(
+    statement: &Statement,
+    catalog: &Catalog,
+    registry: &dyn SubjectVersions,
+) -> BTreeMap<String, String> {
+    let setting = |source: &Definition, part: Part| {
+        let format = [source.key_format, source.value_format][part as usize].schema_format()?;
+        let payload = part.of(&source.schemas);
+        let id = payload.reader.as_ref().and_then(|it| it.id).or(payload.id);
+        let latest = id.or_else(|| registry.ids(&part.subject(&source.topic, payload)).pop());
+        let ids = latest.into_iter().chain(payload.record_types.iter().filter_map(|it| it.id));
+        let paths =
+            Vec::from_iter(ids.filter_map(|id| registry.schema(id)).flat_map(|it| nanosecond_fields(format, &it)));
+        (!paths.is_empty()).then(|| (nanosecond_setting(source, part), paths.join(",")))
+    };
+    let sources = inferred_sources(statement, catalog).into_iter();
+    sources.flat_map(|source| Part::ALL.map(|part| setting(source, part))).flatten().collect()
+}
+
+/// The catalog with the coercions of a statement's sources; `None` if none of them is inferred.
+pub(in crate::compile) fn annotate(statement: &Statement, catalog: &Catalog, session: &Session) -> Option<Catalog> {
+    inferred_sources(statement, catalog).first()?;
+    let mut annotated = catalog.clone();
+    for name in statement.without_explain().kind.source_names() {
+        if let Some(source) = catalog.find(name).and_then(|source| annotated.get_mut(&source.name)) {
+            annotate_source(source, session);
+        }
+    }
+    Some(annotated)
+}
+
+fn annotate_source(source: &mut Definition, session: &Session) {
+    if let Some(view) = &mut source.view {
+        return Arc::make_mut(view).inputs.iter_mut().for_each(|input| annotate_source(input, session));
+    }
+    for (index, released) in released_types(source) {
+        let column = &source.columns[index];
+        let part = if matches!(column.origin, ColumnOrigin::Key(_)) { Part::Key } else { Part::Value };
+        let path = match [source.unwrapped.key, source.unwrapped.value][part as usize] {
+            _ if part == Part::Value && source.schemas.envelope.is_some() => {
+                format!("$.after.{}", shorten(&column.name))
+            }
+            true => "$".to_owned(),
+            false => format!("$.{}", shorten(&column.name)),
+        };
+        let (nanos, mut coercions) = (session.get(&nanosecond_setting(source, part)).unwrap_or_default(), Vec::new());
+        add_coercions(&column.logical_type, &released, &path, nanos, &mut coercions);
+        for (coercion, inherited) in coercions.iter_mut().zip(&column.coercions).filter(|(it, _)| it.is_none()) {
+            coercion.clone_from(inherited);
+        }
+        if coercions.iter().any(Option::is_some) {
+            source.columns[index].coercions = coercions;
+        }
+    }
+}
+
+/// The positions of columns, with the types that release 0.3.0 inferred for them.
+fn released_types(source: &Definition) -> Vec<(usize, LogicalType)> {
+    match source.type_origin {
+        TypeOrigin::Statement => Vec::new(),
+        TypeOrigin::Schema(_) => {
+            ChangedColumn::all(source).into_iter().filter_map(|it| Some((it.index, it.released_type?))).collect()
+        }
+        TypeOrigin::Header => {
+            let types = source.columns.iter().map(|column| {
+                let text = column.logical_type.replacing(&Type::Bytes, &LogicalType::String);
+                let is_value = matches!(column.origin, ColumnOrigin::Value(_));
+                if is_value { text.replacing(&Type::Integer, &LogicalType::BigInt) } else { text }
+            });
+            types.enumerate().collect()
+        }
+    }
+}
+
+fn add_coercions(own: &LogicalType, released: &LogicalType, path: &str, nanos: &str, out: &mut Vec<Option<Coercion>>) {
+    match (own, released) {
+        (LogicalType::Array(own), LogicalType::Array(released))
+        | (LogicalType::Map(_, own), LogicalType::Map(_, released)) => add_coercions(own, released, path, nanos, out),
+        (LogicalType::Struct(own), LogicalType::Struct(released)) => {
+            for ((name, own), (_, released)) in own.iter().zip(released) {
+                add_coercions(own, released, &format!("{path}.{}", shorten(name)), nanos, out);
+            }
+        }
+        _ if own == released => out.push(None),
+        _ => out.push(Some(Coercion::preferred(match (own.data_type(), released.data_type()) {
+            _ if *own == LogicalType::UnsignedBigInt => Conversion::Signed,
+            (time, Type::Integer | Type::BigInt) if is_temporal(&time) => {
+                let is_nanos = time.is_micros() && nanos.split(',').any(|it| it.eq_ignore_ascii_case(path));
+                Conversion::Count(Unit { time, is_nanos })
+            }
+            (Type::Integer, Type::BigInt) => Conversion::Widen,
+            (Type::Bytes, Type::String) => Conversion::Text,
+            (from, to) => Conversion::Field { from, to },
+        }))),
+    }
+}

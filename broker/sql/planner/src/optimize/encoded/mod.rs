@@ -1,0 +1,256 @@
+//! Resolves the calls of `ENCODED_FIELD`, which ask for what a column's type has dropped, such as
+//! nanoseconds. The scan reads the field a second time, and each operator carries that *companion*
+//! beside its column. Pruning removes the companions that nothing uses.
+
+mod row;
+
+use leat_plan::graph::{
+    Aggregate, Analytic, Graph, Join, MatchRecognize, Measure, Node, NodeId, NodeKind, Over, Reference, WindowFunction,
+};
+use leat_plan::{AggregateCall, Column, ColumnOrigin, Function, Lag, Source};
+use leat_values::expr::Expr;
+use leat_values::value::{Type, Value};
+
+pub(crate) use self::row::reads_encoded_field;
+use self::row::{Outcome, Row};
+use super::expressions::{map_references, passed_columns, push_selection};
+use super::order;
+use crate::notice::{Code, Notice};
+
+/// An output column of a rewritten node, by the position that its column had before.
+#[derive(Clone)]
+enum Slot {
+    Own(usize),
+    Companion(usize, Type),
+}
+
+/// `encoded_type` gives the type of a scanned column's companion. Returns a notice if a call finds none.
+pub(crate) fn resolve(graph: &mut Graph, encoded_type: &dyn Fn(&Source, &Column) -> Option<Type>) -> Option<Notice> {
+    let (outcome, mut rewritten) = (Outcome::default(), Graph::default());
+    // For each node: its output without the companions, and with them after its own columns.
+    let mut outputs: Vec<(NodeId, NodeId, Row<'_>)> = Vec::new();
+    for mut node in order::sorted(graph.clone()).nodes {
+        let mut rows = Vec::from_iter(node.inputs.iter().map(|&input| outputs[input].2.clone()));
+        let carries =
+            !matches!(node.kind, NodeKind::Sink(_) | NodeKind::Collect | NodeKind::Recursion(_) | NodeKind::Values(_));
+        node.inputs.iter_mut().for_each(|input| *input = if carries { outputs[*input].1 } else { outputs[*input].0 });
+        if node.kind == NodeKind::Union {
+            align_union(&mut rewritten, &mut node.inputs, &mut rows);
+        }
+        let slots = if carries { rewrite(&mut node, &rows, encoded_type) } else { own(0..node.columns.len()) };
+        let (width, is_root) = (node.columns.len(), matches!(node.kind, NodeKind::Sink(_) | NodeKind::Collect));
+        let (mut row, mut order, mut columns) = (Row::new(width, &outcome), vec![0; width], Vec::new());
+        for (position, slot) in slots.into_iter().enumerate() {
+            match slot {
+                Slot::Own(column) => {
+                    order[column] = position;
+                    columns.push(node.columns[column].clone());
+                }
+                Slot::Companion(column, data_type) => {
+                    order.push(position);
+                    columns.push((node.columns[column].0.clone(), data_type.clone()));
+                    row.companions.push((column, data_type));
+                }
+            }
+        }
+        let id = rewritten.push(Node { columns, ..node });
+        let mut select = |columns: &[usize]| match is_root || (columns.len() == order.len() && columns.is_sorted()) {
+            true => id,
+            false => push_selection(&mut rewritten, id, Vec::new(), columns),
+        };
+        outputs.push((select(&order[..width]), select(&order), row));
+    }
+    if outcome.has_resolved.get() {
+        graph.nodes = rewritten.nodes;
+    }
+    outcome.has_missed.get().then_some(Notice::constant(
+        Code::InexactValue,
+        "A value is used as its source encodes it, but was computed or stored since: its nanoseconds are 0, its \
+         text is in UTC, and its fields are null. Convert it where the source is read.",
+    ))
+}
+
+fn own(columns: std::ops::Range<usize>) -> Vec<Slot> {
+    columns.map(Slot::Own).collect()
+}
+
+/// The columns of an input that a node passes on, from its output column `first`.
+fn passed(row: &Row<'_>, first: usize) -> Vec<Slot> {
+    let companions = row.companions.iter().map(|(column, it)| Slot::Companion(first + column, it.clone()));
+    own(first..first + row.width).into_iter().chain(companions).collect()
+}
+
+/// Keeps the companions that all inputs have.
+fn align_union(graph: &mut Graph, inputs: &mut [NodeId], rows: &mut [Row<'_>]) {
+    let mut common = rows[0].companions.clone();
+    common.retain(|it| rows.iter().all(|row| row.companions.contains(it)));
+    for (input, row) in inputs.iter_mut().zip(rows) {
+        let companions = common.iter().filter_map(|(column, _)| Some(row.column(*column)?.0));
+        *input = push_selection(graph, *input, Vec::new(), &Vec::from_iter((0..row.width).chain(companions)));
+        row.companions.clone_from(&common);
+    }
+}
+
+/// Resolves the calls in a node, and lets it emit companions. Returns its new output columns.
+fn rewrite(node: &mut Node, rows: &[Row<'_>], encoded_type: &dyn Fn(&Source, &Column) -> Option<Type>) -> Vec<Slot> {
+    let width = node.columns.len();
+    let with_input = |further: Vec<Slot>| [passed(&rows[0], 0), own(rows[0].width..width), further].concat();
+    if matches!(node.kind, NodeKind::MatchRecognize(_)) {
+        let (first, count) = (rows[0].width, rows[0].companions.len());
+        map_references(&mut node.kind, &|_, column| if column < first { column } else { column + count });
+    }
+    match &mut node.kind {
+        NodeKind::Scan(scan) => {
+            let mut slots = own(0..width - 1);
+            for (index, column) in scan.source.columns.clone().into_iter().enumerate() {
+                if let Some(data_type) = encoded_type(&scan.source, &column) {
+                    slots.push(Slot::Companion(index, data_type.clone()));
+                    let origin = ColumnOrigin::Encoded(column.origin.into());
+                    scan.source.columns.push(Column { name: column.name, data_type, origin });
+                }
+            }
+            [slots, own(width - 1..width)].concat()
+        }
+        NodeKind::Calc(calc) => {
+            calc.filters.iter_mut().chain(&mut calc.projection).for_each(|expr| rows[0].resolve(expr));
+            [own(0..width), extend(&mut calc.projection, 0, |expr| rows[0].companion(expr))].concat()
+        }
+        NodeKind::Unnest(unnest) => {
+            let element = |&array: &usize| match rows[0].column(array)? {
+                (companion, Type::Array(item)) => Some((companion, *item)),
+                _ => None,
+            };
+            let elements = extend(&mut unnest.arrays, rows[0].width, element);
+            [passed(&rows[0], 0), own(rows[0].width..width - 1), elements, own(width - 1..width)].concat()
+        }
+        NodeKind::Aggregate(it) => aggregate(it, &rows[0], width),
+        NodeKind::Join(it) => join(it, &rows[0], &rows[1]),
+        NodeKind::Over(it) => over(it, &rows[0]),
+        NodeKind::Analytic(it) => with_input(analytic(it, &rows[0])),
+        NodeKind::MatchRecognize(it) => pattern(it, &rows[0], width),
+        _ => with_input(Vec::new()),
+    }
+}
+
+/// Appends the companions of some items, whose results are the columns from `first` on.
+fn extend<T>(items: &mut Vec<T>, first: usize, companion: impl Fn(&T) -> Option<(T, Type)>) -> Vec<Slot> {
+    let found = items.iter().zip(first..).filter_map(|(item, column)| {
+        companion(item).map(|(item, data_type)| (item, Slot::Companion(column, data_type)))
+    });
+    let (companions, slots): (Vec<_>, Vec<_>) = found.unzip();
+    items.extend(companions);
+    slots
+}
+
+/// A row of `width` columns, followed by the companions among `slots`.
+fn row_with<'a>(like: &Row<'a>, width: usize, slots: &[Slot]) -> Row<'a> {
+    let companion =
+        |slot: &Slot| if let Slot::Companion(column, it) = slot { Some((*column, it.clone())) } else { None };
+    Row { companions: slots.iter().filter_map(companion).collect(), ..Row::new(width, like.outcome) }
+}
+
+fn aggregate(aggregate: &mut Aggregate, row: &Row<'_>, width: usize) -> Vec<Slot> {
+    let end = aggregate.keys.len() + 2 + aggregate.calls.len();
+    aggregate.calls.iter_mut().for_each(|call| row.resolve_call(call));
+    let mut companions = extend(&mut aggregate.calls, aggregate.keys.len() + 2, |call| row.call(call));
+    for (index, (column, data_type)) in
+        aggregate.keys.iter().enumerate().filter_map(|(index, &key)| Some((index, row.column(key)?)))
+    {
+        // The rows of a group can differ in what their key has dropped.
+        aggregate.calls.push(AggregateCall {
+            function: Function::Min,
+            argument: Some(Expr::Column(column)),
+            argument_type: data_type.clone(),
+            filter: None,
+            result_type: data_type.clone(),
+            empty_result: Value::Null,
+            retracts: aggregate.has_changing_input,
+        });
+        companions.push(Slot::Companion(index, data_type));
+    }
+    aggregate.having.iter_mut().for_each(|having| row_with(row, end, &companions).resolve(having));
+    [own(0..end), companions, own(end..width)].concat()
+}
+
+fn join(join: &mut Join, left: &Row<'_>, right: &Row<'_>) -> Vec<Slot> {
+    let (both, width) = ([passed(left, 0), passed(right, left.width)].concat(), left.width + right.width);
+    if let Some(condition) = &mut join.condition {
+        row_with(left, width, &both).resolve(condition);
+        // The companions of the left side precede the right side.
+        condition.map_columns(&|column| match column {
+            _ if (left.width..width).contains(&column) => column + left.companions.len(),
+            _ if (width..width + left.companions.len()).contains(&column) => column - right.width,
+            _ => column,
+        });
+    }
+    if join.kind.has_right_columns() { both } else { passed(left, 0) }
+}
+
+fn over(over: &mut Over, row: &Row<'_>) -> Vec<Slot> {
+    let (mut slots, mut first) = (passed(row, 0), row.width);
+    for frame in &mut over.frames {
+        let count = frame.calls.len();
+        frame.calls.iter_mut().for_each(|call| row.resolve_call(call));
+        slots.extend(own(first..first + count));
+        slots.extend(extend(&mut frame.calls, first, |call| row.call(call)));
+        first += count;
+    }
+    over.lags.iter_mut().for_each(|lag| row.resolve(&mut lag.argument));
+    slots.extend(own(first..first + over.lags.len()));
+    slots.extend(extend(&mut over.lags, first, |lag| {
+        let (argument, data_type) = row.companion(&lag.argument).filter(|_| lag.default.is_null())?;
+        Some((Lag { argument, ..lag.clone() }, data_type))
+    }));
+    slots
+}
+
+fn analytic(analytic: &mut Analytic, row: &Row<'_>) -> Vec<Slot> {
+    extend(&mut analytic.calls, row.width, |call| {
+        let (mut call, (argument, data_type)) = (call.clone(), row.column(*call.arguments.first()?)?);
+        call.arguments[0] = argument;
+        match &mut call.function {
+            WindowFunction::NthValue => {}
+            // The result has a coercion only if the default is null, or has the same one.
+            WindowFunction::Lag | WindowFunction::Lead => {
+                call.arguments[2] = row.column(call.arguments[2]).map_or(call.arguments[2], |it| it.0);
+            }
+            WindowFunction::Aggregate(aggregate) => {
+                **aggregate = row::retyped(aggregate, data_type)?;
+                let data_type = aggregate.result_type.clone();
+                return Some((call, data_type));
+            }
+            _ => return None,
+        }
+        Some((call, data_type))
+    })
+}
+
+fn pattern(plan: &mut MatchRecognize, row: &Row<'_>, width: usize) -> Vec<Slot> {
+    let companion = |reference: &Reference| match reference {
+        Reference::Column(at, column) => {
+            row.column(*column).map(|(column, it)| (Reference::Column(at.clone(), column), it))
+        }
+        Reference::Aggregate(rows, call) => {
+            row.call(call).map(|(call, it)| (Reference::Aggregate(rows.clone(), call.into()), it))
+        }
+        _ => None,
+    };
+    for reference in plan.references_mut() {
+        if let Reference::Aggregate(_, call) = reference {
+            row.resolve_call(call);
+        }
+    }
+    for variable in &mut plan.variables {
+        if let Some(condition) = variable.condition.as_mut().filter(|it| reads_encoded_field(it)) {
+            let count = variable.references.len();
+            row_with(row, count, &extend(&mut variable.references, 0, companion)).resolve(condition);
+        }
+    }
+    let first = passed_columns(plan, row.width).len();
+    let end = first + plan.measures.len();
+    let leading = if plan.rows == leat_plan::graph::RowsPerMatch::One { own(0..first) } else { passed(row, 0) };
+    let measures = extend(&mut plan.measures, first, |measure| {
+        companion(&measure.reference).map(|(reference, it)| (Measure { reference, is_final: measure.is_final }, it))
+    });
+    [leading, own(first..end), measures, own(end..width)].concat()
+}
