@@ -181,3 +181,23 @@ fn kafka_and_http_commit_metadata_only_through_the_admin_service() {
         assert_eq!(callers.collect::<Vec<_>>(), Vec::<&PathBuf>::new(), "these call Server::{method}");
     }
 }
+
+/// Other code uses the methods of `PhysicalPlan`, which hold for both engines.
+#[test]
+fn only_the_boundary_of_the_linear_engine_looks_into_its_plans() {
+    let boundary = [
+        "sql/plan/src/physical.rs",
+        "sql/planner/src/compile/legacy",
+        // These pass a plan to the engine, and to its description in the API.
+        "sql/pipeline/src/operator/role.rs",
+        "protocols/api/src/pipelines/describe.rs",
+    ];
+    let root = workspace_root().join("broker");
+    let mut files = sources(&root);
+    files.retain(|path| !path.ends_with("tests.rs") && !boundary.iter().any(|it| path.starts_with(root.join(it))));
+    files.retain(|path| {
+        let code = fs::read_to_string(path).unwrap().replace("Linear(_)", "");
+        code.contains("PhysicalPlan::Linear(") || code.contains(".linear()")
+    });
+    assert_eq!(files, Vec::<PathBuf>::new());
+}

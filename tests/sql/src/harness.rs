@@ -195,7 +195,7 @@ impl Harness {
             Action::Create { plan, definition, upstream_join, .. } => {
                 if let Some(upstream_join) = upstream_join {
                     let (first, intermediate) = *upstream_join;
-                    self.create_with_pipeline(first.into(), &intermediate)?;
+                    self.create_with_pipeline(first, &intermediate)?;
                 }
                 self.create_with_pipeline(plan, &definition)?;
             }
@@ -257,8 +257,8 @@ impl Harness {
     }
 
     /// Starts a pipeline, and returns its number.
-    pub(crate) fn start_pipeline(&mut self, name: &str, plan: impl Into<PhysicalPlan>) -> Result<u64, String> {
-        let plan = as_stored(plan.into(), self.limits)?;
+    fn start_pipeline(&mut self, name: &str, plan: PhysicalPlan) -> Result<u64, String> {
+        let plan = as_stored(plan, self.limits)?;
         plan.sources().try_for_each(|source| self.request_topic(&source.topic))?;
         self.catalog.put_counts(name);
         let output = plan.output();

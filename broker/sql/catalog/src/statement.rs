@@ -73,8 +73,7 @@ pub fn authorize_statement(auth: AuthContext<'_>, catalog: &Catalog, action: &Ac
                 auth.require(Delete, &definition.topic)?;
                 authorize_create(auth, &definition.topic)?;
             }
-            let join_plan = upstream_join.as_ref().map(|upstream_join| PhysicalPlan::from(upstream_join.0.clone()));
-            let mut plans = join_plan.iter().chain([plan]);
+            let mut plans = upstream_join.iter().map(|join| &join.0).chain([plan]);
             plans.try_for_each(|each_plan| {
                 let replaced = auth.image.statement(&each_plan.output().name).map(|statement| &**statement);
                 authorize_pipeline(auth, each_plan, &plan.output().topic, replaced)

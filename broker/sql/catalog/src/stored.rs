@@ -79,7 +79,7 @@ impl CompiledText {
             // it.
             Action::Create { upstream_join, .. } if name.ends_with(JOINED_SUFFIX) => {
                 let (plan, definition) = *upstream_join.ok_or(CatalogError::NoJoin)?;
-                (Some(definition), Some(plan.into()))
+                (Some(definition), Some(plan))
             }
             Action::Create { plan, definition, .. } => (Some(definition), Some(plan)),
             Action::Insert { plan, .. } => (None, Some(plan)),
@@ -105,9 +105,8 @@ pub(crate) fn plan_of(
         };
     }
     match compile()? {
-        Some(plan @ PhysicalPlan::Linear(_)) => Ok(plan),
         Some(PhysicalPlan::Graph(_)) => Err(CatalogError::StoredPlan("it is missing".to_owned())),
-        None => Err(CatalogError::NotAPipeline),
+        plan => plan.ok_or(CatalogError::NotAPipeline),
     }
 }
 

@@ -35,7 +35,7 @@ impl CreateAs {
         let Action::Create { plan, definition, upstream_join, replaces, has_start_position, .. } = action else {
             return None;
         };
-        let upstream_join = upstream_join.map(|upstream_join| upstream_join.0.into());
+        let upstream_join = upstream_join.map(|upstream_join| upstream_join.0);
         Some(CreateAs { plan, definition, upstream_join, replaces, has_start_position })
     }
 

@@ -106,7 +106,7 @@ pub use view::View;
 use crate::notice::Notice;
 use crate::sql::{Assert, ConnectorStatement, ObjectKind, Print, Show};
 use leat_plan::graph::{FatalRows, Graph, Node, NodeKind, SortKey};
-use leat_plan::{Field, PhysicalPlan, Plan, Source, TimestampFormat};
+use leat_plan::{Field, PhysicalPlan, Source, TimestampFormat};
 use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;
 use leat_values::value::{Type, Value};
@@ -161,7 +161,7 @@ pub enum Action {
         has_start_position: bool,
         /// For a join with `GROUP BY` or `OVER`: the pipeline that joins and feeds `plan`, and the
         /// definition of its output.
-        upstream_join: Option<Box<(Plan, Definition)>>,
+        upstream_join: Option<Box<(PhysicalPlan, Definition)>>,
     },
     /// Run a pipeline that writes to an existing stream.
     Insert {

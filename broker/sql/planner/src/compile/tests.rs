@@ -1,7 +1,7 @@
 use super::*;
 use crate::sql::{Error, expand, parse};
 use leat_formats::schema::Schemas;
-use leat_plan::{Body, Column, ColumnOrigin, Emit, Format, FrameBound, Function, Source, StartPosition, Window};
+use leat_plan::{Body, Column, ColumnOrigin, Emit, Format, FrameBound, Function, Plan, Source, StartPosition, Window};
 use leat_values::expr::{format_value, function};
 use leat_values::value::Value;
 use std::collections::BTreeMap;
@@ -737,7 +737,7 @@ fn grouped_join_compiles_to_two_plans() {
         "FROM page_views v JOIN profiles p ON v.userid = p.id WINDOW TUMBLING (SIZE 1 MINUTE) WHERE v.viewtime > 3";
     let select = format!("p.name, MAX(v.pageid) AS page, MAX(p.pageid) AS home, COUNT(*) AS n {from} GROUP BY p.name");
     let Action::Create { plan, upstream_join: Some(joined), .. } = last(&script_for(&select)).action else { panic!() };
-    let (plan, (first, intermediate)) = (plan.linear().unwrap(), *joined);
+    let (plan, first, intermediate) = (plan.linear().unwrap(), Plan::clone(joined.0.linear().unwrap()), joined.1);
     let source = &plan.source;
     assert_eq!(
         (source.name.as_str(), source.topic.as_str(), source.upstream_watermark),

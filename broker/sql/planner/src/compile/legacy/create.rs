@@ -1,12 +1,11 @@
 //! Compiles `CREATE ... AS` to a linear plan.
 
 use super::join_pipeline::connect;
-use super::output::output_definition;
+use super::output::{lineage, output_definition};
 use super::query::{self, PlannedQuery};
 use crate::compile::catalog::{Catalog, Definition, SourceKind};
 use crate::compile::context::CompileContext;
 use crate::compile::edition::needs_newer_rules;
-use crate::compile::logical::lineage::Lineage;
 use crate::compile::query::{flatten, source_of};
 use crate::compile::session::Session;
 use crate::compile::source::Options;
@@ -14,7 +13,7 @@ use crate::compile::statement::{ResultWindow, check_no_limit, configure_output, 
 use crate::compile::windowed_source::key_window_kind;
 use crate::compile::{Action, Compiled};
 use crate::sql::{CreateAs, Error, ObjectKind, Query};
-use leat_plan::{Body, Plan, TombstonePolicy};
+use leat_plan::{Body, PhysicalPlan, Plan, TombstonePolicy};
 
 /// Compiles `CREATE ... AS` to a linear plan.
 pub(in crate::compile) fn create(
@@ -54,10 +53,10 @@ pub(in crate::compile) fn create(
         .upstream_join
         .take()
         .zip(intermediate)
-        .map(|(upstream_join, intermediate)| Box::new((upstream_join.plan, intermediate)));
+        .map(|(upstream_join, intermediate)| Box::new((PhysicalPlan::from(upstream_join.plan), intermediate)));
     let retention_ms = Options(&create.settings).number("retention_ms")?;
     let mut definition = Definition { retention_ms, ..output_definition(&planned, source.dialect, replicas) };
-    definition.inherit_types(planned.plan.body.fields(), &Lineage::of_plan(&planned.plan, source), &[source], session);
+    definition.inherit_types(planned.plan.body.fields(), &lineage(&planned.plan, source), &[source], session);
     let has_start_position = create.query.start.is_some();
     let plan = super::engine::choose(planned.plan, session, &mut planned.notices);
     let action = Action::Create { plan, definition, already_exists, replaces, has_start_position, upstream_join };

@@ -2,6 +2,7 @@
 
 use super::query::PlannedQuery;
 use crate::compile::catalog::{Definition, Dialect};
+use crate::compile::logical::lineage::Lineage;
 use crate::compile::output::topic_definition;
 use leat_plan::{Body, Plan, TombstonePolicy, Window};
 use leat_values::expr::Expr;
@@ -54,4 +55,13 @@ fn time_column(plan: &Plan) -> Option<usize> {
 fn carried_time(plan: &Plan, key_count: usize, carried: &[Expr]) -> Option<Expr> {
     let index = carried.iter().position(|expr| Some(expr) == plan.source.event_time.as_ref())?;
     Some(Expr::Column(key_count + index))
+}
+
+/// The types of the row that a linear plan computes its key and value from.
+pub(super) fn lineage(plan: &Plan, source: &Definition) -> Lineage {
+    match &plan.body {
+        Body::Project { .. } => Lineage::of_source(&plan.source, &[source]),
+        Body::Aggregate(aggregate) => Lineage::of_aggregate(&plan.source, aggregate, source),
+        Body::Join(_) | Body::Over(_) => Lineage::default(),
+    }
 }

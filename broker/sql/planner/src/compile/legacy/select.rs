@@ -2,12 +2,12 @@
 
 use super::join_pipeline::connect;
 use super::lower::lower_query;
+use super::output::lineage;
 use super::query::{self, PlannedQuery};
 use crate::compile::catalog::{Catalog, Definition, Dialect, SourceKind};
 use crate::compile::context::CompileContext;
 use crate::compile::edition::needs_newer_rules;
 use crate::compile::fields::selected;
-use crate::compile::logical::lineage::Lineage;
 use crate::compile::pull::pull;
 use crate::compile::query::{check_supported, flatten, source_of};
 use crate::compile::session::Session;
@@ -56,7 +56,7 @@ pub(in crate::compile) fn select(
     let PlannedQuery { plan, columns, notices, upstream_join, .. } = planned;
     let fields = selected(plan.body.fields(), &columns);
     let chain = lower_query(&plan, upstream_join.as_ref().map(|join| &join.plan), &columns, &fields);
-    let lineage = catalog.get(&plan.source.name).map(|it| Lineage::of_plan(&plan, it)).unwrap_or_default();
+    let lineage = catalog.get(&plan.source.name).map(|it| lineage(&plan, it)).unwrap_or_default();
     Ok(Compiled { action: chain.collect(fields, &lineage, source, query.limit), notices })
 }
 

@@ -2,7 +2,7 @@
 //! chosen, and a local timestamp also if it is shifted or rounded. Other results have a plain type.
 
 use leat_plan::graph::{Graph, Measure, Node, NodeId, NodeKind, Reference, WindowFunction};
-use leat_plan::{AggregateCall, Body, Field, Function, Plan, Source};
+use leat_plan::{AggregateCall, Field, Function, Source};
 use leat_values::expr::function::{Returns, TIME_COUNT};
 use leat_values::expr::{CallContext, CastRules, Expr, LambdaOp, Operator};
 use leat_values::logical::LogicalType;
@@ -30,15 +30,6 @@ impl Lineage {
     /// For the columns of a stream or table.
     pub(in crate::compile) fn of_definition(definition: &Definition) -> Lineage {
         Lineage(definition.columns.iter().map(Hint::of_column).collect())
-    }
-
-    /// For the row that a linear plan computes its key and value from.
-    pub(in crate::compile) fn of_plan(plan: &Plan, source: &Definition) -> Lineage {
-        match &plan.body {
-            Body::Project { .. } => Lineage::of_source(&plan.source, &[source]),
-            Body::Aggregate(aggregate) => Lineage::of_aggregate(&plan.source, aggregate, source),
-            Body::Join(_) | Body::Over(_) => Lineage::default(),
-        }
     }
 
     /// For the group rows of an aggregation directly over a source.
@@ -74,7 +65,7 @@ impl Lineage {
         self.expr(&field.expr).refine(&field.data_type).for_column()
     }
 
-    fn of_source(source: &Source, definitions: &[&Definition]) -> Lineage {
+    pub(in crate::compile) fn of_source(source: &Source, definitions: &[&Definition]) -> Lineage {
         let definition = definitions.iter().find(|it| it.name == source.name);
         let declared = definition.into_iter().flat_map(|it| &it.columns);
         let is_hint =

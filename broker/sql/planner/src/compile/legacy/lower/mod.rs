@@ -16,7 +16,7 @@ pub(super) use self::query::lower_query;
 use crate::compile::chain::{self, Input, aggregate};
 
 /// The graph of a pipeline.
-pub fn lower(plan: &Plan) -> Graph {
+pub(super) fn lower(plan: &Plan) -> Graph {
     match &plan.body {
         Body::Project { .. } => projection::pipeline(plan),
         Body::Aggregate(it) if it.is_over_table => rows::table_aggregate(plan, it),

@@ -74,7 +74,7 @@ fn pipeline_differences(
     let (old, new, upstream_join, mut found) = match (old_action, new_action) {
         (Action::Create { plan: old, upstream_join, .. }, Action::Create { plan, definition, .. }) => {
             let found = vec![(has_other_wildcard(definition), VIEW_COLUMNS)];
-            (&**old.linear()?, plan, upstream_join.as_ref().map(|join| &join.0), found)
+            (&**old.linear()?, plan, upstream_join.as_ref().and_then(|join| Some(&**join.0.linear()?)), found)
         }
         (Action::Insert { plan: old, into }, Action::Insert { plan, .. }) => {
             let (old, target) = (&**old.linear()?, catalog.get(into)?);
