@@ -1,6 +1,7 @@
 //! Reports what is missing from the results that a query reads: the late and rejected rows of the
 //! pipelines upstream of its topics, their warnings, and those pipelines that do not run.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -134,10 +135,19 @@ impl<'a> Upstream<'a> {
         let image = self.pipelines.server.image();
         let upstream = Lineage::of_results(&image).upstream(self.topics.iter().copied());
         let catalog = self.pipelines.catalog(&image);
-        let entries = upstream.into_iter().filter_map(|number| catalog.by_number(number));
-        let mut notices = join_all(entries.map(|entry| self.notices_of(&image, entry))).await.concat();
+        let entries = Vec::from_iter(upstream.into_iter().filter_map(|number| catalog.by_number(number)));
+        let by_pipeline = join_all(entries.iter().map(|entry| self.notices_of(&image, entry))).await;
+        let mut reported = Vec::new();
+        for (entry, notices) in entries.iter().zip(&by_pipeline) {
+            reported.extend(notices.iter().filter_map(|notice| match notice.code {
+                Code::LateRows => entry.statement.topics.as_ref()?.late,
+                Code::RejectedRows => entry.statement.topics.as_ref()?.rejected,
+                _ => None,
+            }));
+        }
+        let mut notices = by_pipeline.concat();
         notices.extend(boxed(connectors::rejection_notices(self.pipelines, self.visible, &self.topics)).await);
-        self.add_side_outputs(&image, &mut notices).await;
+        self.add_side_outputs(&image, &reported, &mut notices).await;
         notices.dedup();
         out.send_updates(notices.iter().filter(|notice| !self.notices.contains(notice)).cloned().collect()).await?;
         self.notices = notices;
@@ -213,16 +223,16 @@ impl<'a> Upstream<'a> {
     }
 
     /// The counts of a terminated pipeline are gone, and those of a paused one can be outdated. Their
-    /// side outputs remain.
-    async fn add_side_outputs(&self, image: &Image, notices: &mut Vec<Notice>) {
+    /// side outputs remain. Those in `reported` already have a notice.
+    async fn add_side_outputs(&self, image: &Image, reported: &[Uuid], notices: &mut Vec<Notice>) {
         let server = &self.pipelines.server;
-        for topic in self.topics.iter().filter_map(|id| image.topic_by_id(*id)) {
+        for topic in BTreeSet::from_iter(&self.topics).into_iter().filter_map(|id| image.topic_by_id(*id)) {
             for (kind, code) in [("late", Code::LateRows), ("rejected", Code::RejectedRows)] {
                 if let Some(side) = image.topic(&format!("{}-{kind}", topic.name))
                     && side.role == TopicRole::SideOutput
                     && image.pipeline_writing_to(topic.id).is_none_or(|writer| writer.paused)
                     && image.connector_using_topic(side.id).is_none_or(|it| !connectors::is_source(self.pipelines, it))
-                    && !notices.iter().any(|notice| notice.message.contains(&*side.name))
+                    && !reported.contains(&side.id)
                     && let Ok(ends) =
                         progress::end_offsets(server, side.id, 0..side.partition_count(), Instant::now()).await
                     && ends.iter().any(|(_, end)| *end > 0)

@@ -26,10 +26,11 @@ function messageItems({ messages, omitted }) {
     omitted.results > 0 && plural(omitted.results, "earlier result"),
     omitted.messages > 0 && plural(omitted.messages, "earlier message"),
   ].filter(Boolean);
+  /** @type {typeof messages} */
   const all =
-    missing.length > 0 ? [{ isNotice: true, text: `Not shown: ${missing.join(", ")}.` }, ...messages] : messages;
-  return all.map(({ isNotice, text }) =>
-    h("li", { class: isNotice ? "info" : "success" }, icon(isNotice ? "info" : "success"), h("span", null, text)),
+    missing.length > 0 ? [{ severity: "info", text: `Not shown: ${missing.join(", ")}.` }, ...messages] : messages;
+  return all.map(({ severity, code, text }) =>
+    h("li", { class: severity ?? "success", title: code }, icon(severity ?? "success"), h("span", null, text)),
   );
 }
 

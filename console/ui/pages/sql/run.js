@@ -9,8 +9,11 @@ import { timeColumn } from "./columns.js";
 import { Result } from "./result.js";
 import { isContinuous, isSetting, splitStatements } from "./syntax.js";
 
+/** @typedef {{text: string, severity?: "info" | "warning", code?: string}} Message Only a notice has a severity. */
+
 /** Without `retractions`, a query that only groups would send its updates as new rows. */
 const SETTINGS = { retractions: "true", progress: "true", wait: "10 s" };
+const HEADERS = { Accept: "application/x-ndjson; notices=coded" };
 const REPORT_INTERVAL_MS = 200;
 const BUSY_MS_MAX = 12;
 const MESSAGES_MAX = 100;
@@ -25,7 +28,7 @@ export class Run {
   state = "running";
   /** @type {Result[]} The latest ones. */
   results = [];
-  /** @type {{isNotice: boolean, text: string}[]} The latest ones. */
+  /** @type {Message[]} The latest ones. */
   messages = [];
   omitted = { results: 0, messages: 0 };
   /** @type {{records: number, total: number} | null} */
@@ -79,7 +82,7 @@ export class Run {
     let busySince = performance.now();
     const chunks = this.isDashboard
       ? multiplexedLines(this.script, { isContinuous: this.isContinuous, settings: SETTINGS, signal })
-      : api.lines("POST", "/v1/sql", { body: { sql: this.script, settings: SETTINGS }, signal });
+      : api.lines("POST", "/v1/sql", { body: { sql: this.script, settings: SETTINGS }, headers: HEADERS, signal });
     for await (const lines of chunks) {
       signal.throwIfAborted();
       for (const line of lines) this.#apply(line);
@@ -129,15 +132,20 @@ export class Run {
     if (event.columns) {
       this.progress = null;
       const lacksWindow = this.isSingle && this.isWindowed && this.isGrouped && timeColumn(event.columns) < 0;
-      if (lacksWindow) this.#addMessage(true, "Select window_start and window_end to see each window on a time axis.");
+      if (lacksWindow)
+        this.#addMessage({
+          severity: "info",
+          text: "Select window_start and window_end to see each window on a time axis.",
+        });
       this.results.push(new Result(event.columns, this.isContinuous, this.isGrouped));
       this.omitted.results += this.results.splice(0, this.results.length - RESULTS_MAX).length;
     } else if (event.progress) this.progress = event.progress;
-    else if (event.notice) this.#addMessage(true, event.notice);
-    else if (event.done) this.#addMessage(false, event.done);
+    else if (typeof event.notice === "string") this.#addMessage({ severity: "info", text: event.notice });
+    else if (event.notice) this.#addMessage(event.notice);
+    else if (event.done) this.#addMessage({ text: event.done });
     else if (event.set) {
       const { name, value } = event.set;
-      this.#addMessage(false, `${name} is ${value === null ? "unset" : "set"} for the rest of this run.`);
+      this.#addMessage({ text: `${name} is ${value === null ? "unset" : "set"} for the rest of this run.` });
     } else if (!result) return;
     else if (event.changelog) result.isChangelog = true;
     else if (event.order) result.order = event.order;
@@ -145,12 +153,9 @@ export class Run {
     else if (event.retract) result.retract(printJson(event.retract));
   }
 
-  /**
-   * @param {boolean} isNotice
-   * @param {string} text
-   */
-  #addMessage(isNotice, text) {
-    this.messages.push({ isNotice, text });
+  /** @param {Message} message */
+  #addMessage(message) {
+    this.messages.push(message);
     this.omitted.messages += this.messages.splice(0, this.messages.length - MESSAGES_MAX).length;
   }
 }

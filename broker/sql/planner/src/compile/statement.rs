@@ -359,7 +359,6 @@ pub(super) fn configure_output(
     (key, value): (&[Field], &[Field]),
     window: Option<ResultWindow>,
     session: &Session,
-    notices: &mut Vec<Notice>,
     context: &CompileContext,
 ) -> Result<Option<i16>, Error> {
     let options = Options(&create.settings);
@@ -377,7 +376,9 @@ pub(super) fn configure_output(
     output.partitions = options.number("partitions")?;
     let is_flink = dialect == Dialect::Flink || source.dialect == Dialect::Flink;
     let binary_window = window.and_then(|window| window.kind).filter(|_| rules.has_ksql_records && key.len() > 2);
-    notices.extend(set_formats(&options, source, output, binary_window.is_some(), is_flink, session)?);
+    if let Some(notice) = set_formats(&options, source, output, binary_window.is_some(), is_flink, session)? {
+        context.note(notice);
+    }
     if let Some(kind) = binary_window.filter(|_| output.key_format.schema_format().is_some()) {
         output.key_window.get_or_insert(KeyWindow { kind, key_columns: key.len() - 2, has_final_results: true });
     }

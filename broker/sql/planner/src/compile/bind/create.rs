@@ -285,8 +285,7 @@ impl Binder<'_> {
             output.key_format = Format::Json;
         }
         let window = record.window_bounds().map(|_| ResultWindow { kind: self.only_window_kind() });
-        let replicas =
-            configure_output(create, source, &mut output, all, window, self.session, &mut self.notices, self.context)?;
+        let replicas = configure_output(create, source, &mut output, all, window, self.session, self.context)?;
         output.unwrapped.key &= !(has_nullable_key && output.key_format == Format::Json);
         let orders_rows = |kind: &NodeKind| matches!(kind, NodeKind::Aggregate(_) | NodeKind::Over(_));
         let is_ordered = self.graph.nodes.iter().any(|node| orders_rows(&node.kind));

@@ -145,7 +145,7 @@ impl<'a> PlainWindow<'a> {
         (output.is_table, output.placement) = (create.kind == ObjectKind::Table, Placement::GroupKey);
         let fields = (aggregate.key.as_slice(), aggregate.value.as_slice());
         let window = Some(ResultWindow { kind: key_window_kind(&aggregate.window) });
-        let replicas = configure_output(create, source, output, fields, window, session, &mut self.notices, context)?;
+        let replicas = configure_output(create, source, output, fields, window, session, context)?;
         let time = window_time(aggregate.keys.len());
         let mut definition = Definition {
             replicas,

@@ -87,5 +87,5 @@ fn output(
     output.is_table = create.kind == ObjectKind::Table && (is_table_projection || matches!(body, Body::Aggregate(_)));
     let kind = if let Body::Aggregate(aggregate) = body { key_window_kind(&aggregate.window) } else { None };
     let window = planned.windowed.then_some(ResultWindow { kind });
-    configure_output(create, source, output, body.fields(), window, session, &mut planned.notices, context)
+    configure_output(create, source, output, body.fields(), window, session, context)
 }
