@@ -6,10 +6,10 @@ use std::path::Path;
 
 use super::archive::{self, Transcript};
 use super::contents::{self, Endpoints};
-use super::formats::{used_formats, used_store_formats};
+use super::formats::{partition_batches, used_formats, used_store_formats};
 use super::{expect, expect_formats, snapshots, stop};
 use crate::features::{levels, update_feature_level};
-use crate::harness::{Process, leat_command, log_of, wait_until_async};
+use crate::harness::{Process, leat_command, wait_until_async};
 
 /// Settings with which stages take snapshots, and tiered records leave the disk, at once.
 pub(super) const EAGER_SETTINGS: [&str; 4] = [
@@ -122,7 +122,10 @@ pub(super) async fn check_import<W: Workload>(release: &str) {
     let (compiled, mut connection) = (definitions().await, broker.target.connect());
     let (_, newest, _) = levels(&mut connection);
     assert_eq!(update_feature_level(&mut connection, newest, false).error_message, None);
-    let is_imported = async || log_of(&data).contains("stored the definitions of older statements");
+    let is_imported = async || {
+        let batches = partition_batches(&data.join("__cluster_metadata-0"));
+        batches.iter().any(|(_, batch)| String::from_utf8_lossy(batch).contains(r#""dependencies":["#))
+    };
     wait_until_async("the definitions are stored", is_imported).await;
     back_up(&endpoints);
     stop(broker, &data);
