@@ -10,7 +10,7 @@ CREATE TABLE charges (
 
 -- 10 points for each small charge and one for every 20 spent, up to 100.
 CREATE FUNCTION risk_score(probes BIGINT, amount DOUBLE) RETURNS INT
-    RETURN LEAST(100, 10 * probes + FLOOR(amount / 20));
+    RETURN LEAST(100, COALESCE(10 * probes + FLOOR(amount / 20), 0));
 
 CREATE STREAM card_alerts AS
     SELECT card, probes, amount, risk_score(probes, amount) AS score, charged_at

@@ -5,7 +5,7 @@ CREATE STREAM payments (card STRING, city STRING, amount DOUBLE, at STRING) WITH
 
 -- A card that is used in three places within ten minutes.
 CREATE TABLE suspects AS
-    SELECT card, COUNT(DISTINCT city) AS places, COLLECT_SET(city) AS cities, SUM(amount) AS total
+    SELECT card, COUNT(DISTINCT city) AS places, COLLECT_SET(city, 100) AS cities, SUM(amount) AS total
     FROM payments
     WINDOW HOPPING (SIZE 10 MINUTES, ADVANCE BY 5 MINUTES, GRACE PERIOD 1 HOUR)
     GROUP BY card

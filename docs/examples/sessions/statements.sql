@@ -6,7 +6,7 @@ CREATE TABLE sessions AS
     SELECT user,
         COUNT(*) AS views,
         COUNT(DISTINCT page) AS pages,
-        COLLECT_LIST(page) AS path,
+        COLLECT_LIST(page, 1000) AS path,
         (WINDOWEND - WINDOWSTART) / 1000 AS duration_s
     FROM page_views
     WINDOW SESSION (30 MINUTES, GRACE PERIOD 2 HOURS)

@@ -21,6 +21,9 @@ fn pipelines_are_described_and_controlled_by_their_exact_names() {
     }
     let cluster = Cluster::start(3, &[]);
     let api = Api::at(cluster.http_address(cluster.serving_nodes()[0]));
+    // Released clients accept only this form of a notice.
+    let (_, events) = api.send("POST", "/v1/sql", "SET 'pipeline.name' = 'p'");
+    assert!(events.contains(r#"{"notice":"Flink's setting 'pipeline.name' has no effect."}"#), "{events}");
     sql(
         &api,
         "CREATE STREAM clicks (id STRING KEY, n INT) WITH (kafka_topic='clicks', value_format='JSON', partitions=1);

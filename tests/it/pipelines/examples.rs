@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use leat_client::{ConsumerRecord, ProducerRecord};
 use serde_json::{Value as Json, json};
 
+use super::notices::notices_of;
 use super::{Fixture, fold, read, text};
 use crate::connectors::Receiver;
 use crate::harness::skip_unless_leat;
@@ -28,7 +29,10 @@ fn lines(path: &Path) -> Vec<Json> {
 async fn run(fixture: &mut Fixture, directory: &Path, command: &str) {
     let words: Vec<&str> = command.split_whitespace().collect();
     match words[..] {
-        ["leat", "sql", "--file", statements] => drop(fixture.execute(&read_file(&directory.join(statements))).await),
+        ["leat", "sql", "--file", statements] => {
+            let notices = notices_of(&mut fixture.sql, &read_file(&directory.join(statements))).await;
+            assert!(notices.is_empty(), "{}: {notices:?}", directory.display());
+        }
         ["leat", "sql", "-e", ..] => drop(fixture.execute(command.split('"').nth(1).expect("a statement")).await),
         ["leat", "produce", topic, data, "--input", "json", ref rest @ ..] => {
             let key = match rest {

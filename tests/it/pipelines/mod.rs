@@ -31,6 +31,7 @@ mod materialized_views;
 #[cfg(debug_assertions)]
 mod migration_faults;
 mod migrations;
+mod notices;
 mod optimizer;
 mod ownership;
 mod patterns;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use leat_client::sql::Event;
 use leat_protocol::partitioner;
 use serde_json::{Value as Json, json};
 
@@ -75,14 +74,8 @@ async fn a_recreated_table_deletes_only_the_rows_in_other_partitions() {
         fixture.execute(&format!("SET 'rules' = '2'; {} UNSET 'rules';", create(table, "EARLIEST"))).await;
         expect_rows(&fixture.sql, &select, ones.clone()).await;
         let doubled = create(table, "EARLIEST").replace("COUNT(*)", "COUNT(*) * 2");
-        let (mut events, mut notices) = (fixture.sql.run(&doubled).await.expect("a statement"), String::new());
-        while let Some(event) = events.next().await.expect("an event") {
-            if let Event::Notice(notice) = event {
-                notices += &notice;
-            }
-        }
-        drop(events);
-        assert!(notices.contains("already has rows") && notices.contains("are deleted"), "{notices}");
+        let response = fixture.execute(&doubled).await.concat();
+        assert!(response.contains("already has rows") && response.contains("are deleted"), "{response}");
         // Each partition's newest records, taken together, are the new rows and no others.
         read(&fixture.broker.bootstrap(), name, |records| {
             let newest: BTreeMap<_, _> = records.iter().map(|it| ((it.partition, &it.key), &it.value)).collect();

@@ -42,6 +42,7 @@ fn a_view_warns_of_a_source_of_another_dialect_unless_the_session_has_chosen_one
     client.check(&[
         ("CREATE STREAM s (n INT) WITH (kafka_topic='s', value_format='JSON', partitions=1)", "C CREATE STREAM; Z I"),
         ("CREATE TABLE t (n INT PRIMARY KEY)", "C CREATE TABLE; Z I"),
+        ("CREATE INDEX i ON t (n)", "N 00000; C CREATE INDEX; Z I"),
         ("CREATE VIEW a AS SELECT n FROM t", "C CREATE VIEW; Z I"),
         ("CREATE VIEW b AS SELECT n FROM s", "N 01000; C CREATE VIEW; Z I"),
         ("SET 'dialect' = 'postgresql'", "C SET; Z I"),

@@ -23,9 +23,9 @@ pub(super) async fn run(server: &Server, catalog: &Catalog, name: &str, out: &Ev
     }
     let notice = Notice::new(
         Code::IncompleteResult,
-        "Lost results are not written again, and lost records stay counted. If those are produced again, they \
-                  count twice, or not at all in a window that has closed. \
-                  SHOW PIPELINES shows whether anything else stops the pipeline.",
+        "Lost results are not written again, and lost records stay counted. If those are produced again, they count \
+         twice, or not at all in a window that has closed. SHOW PIPELINES shows whether anything else stops the \
+         pipeline.",
     );
     out.send(Event::Notice(notice)).await?;
     out.send(Event::Done(format!("Pipeline {name} accepts its losses so far."))).await

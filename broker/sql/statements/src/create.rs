@@ -149,9 +149,8 @@ impl NewPipeline {
                     progress::wait_until_ended(pipelines, old.statement.number).await;
                     if old.definition().is_some_and(|old| definition.recreates_topic_of(old)) {
                         super::topics::delete(server, out.caller(), &[topic.clone().into()]).await?;
-                        notices.push(Notice::new(
-                            Code::ExistingData,
-                            format!("Topic {topic} is created anew, because its columns or formats change."),
+                        out.add_outcome(format!(
+                            "Topic {topic} is created anew, because its columns or formats change."
                         ));
                     } else if restart::clear_table(pipelines, old, topic).await? {
                         notices.push(Notice::new(
@@ -170,19 +169,20 @@ impl NewPipeline {
             commit(server, Kind::PartitionsAdded(added).into()).await?;
         }
         if starts_empty && !plan.output().is_table {
-            notices.push(Notice::new(Code::ExistingData, format!(
-                "Topic {topic} keeps the results of the replaced pipeline, so a row that is read again is there twice. \
-                 To avoid that, use DROP STREAM with DELETE TOPIC instead of OR REPLACE."
-            )));
-        }
-        let cleared = || {
-            Notice::new(
+            notices.push(Notice::new(
                 Code::ExistingData,
-                format!("Topic {topic} already has rows of the replaced pipeline. They are deleted."),
-            )
-        };
-        notices
-            .extend(self.start(pipelines, out.caller()).await?.map(|kept| if is_cleared { cleared() } else { kept }));
+                format!(
+                    "Topic {topic} keeps the results of the replaced pipeline, so a row that is read again is there \
+                 twice. To avoid that, use DROP STREAM with DELETE TOPIC instead of OR REPLACE."
+                ),
+            ));
+        }
+        match self.start(pipelines, out.caller()).await? {
+            Some(_) if is_cleared => {
+                out.add_outcome(format!("Topic {topic} already has rows of the replaced pipeline. They are deleted."))
+            }
+            kept => notices.extend(kept),
+        }
         if !starts_empty {
             self.rescale(pipelines, stored, has_same_output, &mut notices, out).await;
         }
@@ -328,8 +328,8 @@ async fn warn_if_shorter_retention(
     out.send(Event::Notice(Notice::new(
         Code::Topic,
         format!(
-            "Topic {output} has retention.ms={ms}, so results are deleted sooner than the rows of {source}. \
-         `leat topic alter {output} --config retention.ms=-1` keeps them."
+            "Topic {output} has retention.ms={ms}, so results are deleted sooner than the rows of {source}. `leat \
+             topic alter {output} --config retention.ms=-1` keeps them."
         ),
     )))
     .await

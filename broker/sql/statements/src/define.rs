@@ -83,8 +83,8 @@ pub(super) async fn create_view(
         let notice = Notice::warning(
             Code::Access,
             format!(
-                "users who may not read the sources of {name} may read topic {name}, which has the rows of the \
-             view. If they must not, choose another name, or add an ACL that denies it."
+                "users who may not read the sources of {name} may read topic {name}, which has the rows of the view. \
+                 If they must not, choose another name, or add an ACL that denies it."
             ),
         );
         out.send(Event::Notice(notice)).await?;
@@ -95,7 +95,7 @@ pub(super) async fn create_view(
                 Code::Topic,
                 format!(
                     "Topic {name} exists, so a pipeline writes the rows of the view to it. If it is meant for other \
-                 records, drop the view and choose another name."
+                     records, drop the view and choose another name."
                 ),
             ),
             Err(reason) => Notice::new(
@@ -105,16 +105,15 @@ pub(super) async fn create_view(
         };
         out.send(Event::Notice(notice)).await?;
     } else if server.image().topic(name).is_none() && views::starts_at_latest(pipelines, name) {
-        let notice = match views::materialize(pipelines, name).await {
-            Ok(()) => Notice::new(
-                Code::Detail,
-                format!("The view starts at the latest offsets, so a pipeline writes topic {name} from now on."),
-            ),
+        match views::materialize(pipelines, name).await {
+            Ok(()) => out.add_outcome(format!(
+                "The view starts at the latest offsets, so a pipeline writes topic {name} from now on."
+            )),
             Err(reason) => {
-                Notice::new(Code::Topic, format!("Topic {name} does not get the rows of the view yet: {reason}."))
+                let message = format!("Topic {name} does not get the rows of the view yet: {reason}.");
+                out.send(Event::Notice(Notice::new(Code::Topic, message))).await?;
             }
-        };
-        out.send(Event::Notice(notice)).await?;
+        }
     }
     progress::report_unknown_start(pipelines, name, out).await?;
     out.send_created(format!("View {name} is created."), definition.dialect).await

@@ -41,7 +41,7 @@ pub(super) fn disagreement(
         Code::DialectConflict,
         format!(
             "the statement has the {own} dialect of {origin}, but {source} has the {other} dialect, which can give \
-         other results and keys. Choose one with SET 'dialect' = '{own}' or '{other}'."
+             other results and keys. Choose one with SET 'dialect' = '{own}' or '{other}'."
         ),
     ))
 }

@@ -36,8 +36,8 @@ pub(super) async fn execute(
                 let notice = Notice::new(
                     Code::ExistingData,
                     format!(
-                        "An earlier version of {name} stays in use by {users}. To use this one, repeat each statement with \
-                     CREATE OR REPLACE, or drop and repeat an INSERT INTO."
+                        "An earlier version of {name} stays in use by {users}. To use this one, repeat each statement \
+                         with CREATE OR REPLACE, or drop and repeat an INSERT INTO."
                     ),
                 );
                 out.send(Event::Notice(notice)).await?;

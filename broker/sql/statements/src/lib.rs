@@ -294,8 +294,8 @@ async fn catch_up(pipelines: &Pipelines, out: &EventSender) -> Result<(), Script
     if !pipelines.metadata_sync.catch_up(&pipelines.server).await && out.accepts_status_notices {
         let notice = Notice::new(
             Code::IncompleteResult,
-            "This broker has not caught up with a metadata leader, so it may not know the latest definitions. \
-                      See `leat cluster health`.",
+            "This broker has not caught up with a metadata leader, so it may not know the latest definitions. See \
+             `leat cluster health`.",
         );
         out.send(Event::Notice(notice)).await?;
     }

@@ -39,7 +39,7 @@ pub(super) async fn check(
             Code::Topic,
             format!(
                 "others have written topic {name}, and it now also gets the results of {name}. If that is not \
-             intended, drop {name} without DELETE TOPIC, and choose another name."
+                 intended, drop {name} without DELETE TOPIC, and choose another name."
             ),
         )
     }))

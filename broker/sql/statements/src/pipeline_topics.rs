@@ -118,7 +118,7 @@ pub(super) fn warnings(server: &Server, name: &str) -> Vec<Notice> {
                 Code::Topic,
                 format!(
                     "Topic {} existed before, and now also gets the {kind} rows of {name}. If an application uses it, \
-                 choose another name for the output.",
+                     choose another name for the output.",
                     topic.name
                 ),
             ));
@@ -127,10 +127,13 @@ pub(super) fn warnings(server: &Server, name: &str) -> Vec<Notice> {
     let tagged = image.brokers().filter(|broker| image.has_sql_tag(broker.node_id)).count();
     let replicas = topics.partials.and_then(|id| image.topic_by_id(id)?.partition(0)).map_or(0, |it| it.replicas.len());
     if (1..replicas).contains(&tagged) {
-        warnings.push(Notice::new(Code::Topic, format!(
-            "Only {tagged} of the {replicas} replicas of the state of {name} are on brokers with the tag sql: tag more \
-             brokers, or set replicas={tagged}."
-        )));
+        warnings.push(Notice::new(
+            Code::Topic,
+            format!(
+                "Only {tagged} of the {replicas} replicas of the state of {name} are on brokers with the tag sql: tag \
+             more brokers, or set replicas={tagged}."
+            ),
+        ));
     }
     warnings
 }

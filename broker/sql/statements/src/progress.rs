@@ -95,10 +95,10 @@ pub(super) async fn report_unknown_start(
         let notice = Notice::new(
             Code::IncompleteResult,
             format!(
-                "Pipeline {name} has not started on every partition, because one has no leader. It reads that partition \
-             from the first record of the leader on which it starts, or from the first that is dated after now. If \
-             the leader changes twice before that, it can skip new records with older timestamps: to rule that out, \
-             create it again once `leat cluster health` passes."
+                "Pipeline {name} has not started on every partition, because one has no leader. It reads that \
+                 partition from the first record of the leader on which it starts, or from the first that is dated \
+                 after now. If the leader changes twice before that, it can skip new records with older timestamps: \
+                 to rule that out, create it again once `leat cluster health` passes."
             ),
         );
         out.send(Event::Notice(notice)).await?;

@@ -73,7 +73,7 @@ fn stale_rows_notice(old: &CatalogEntry, new: &PhysicalPlan) -> Option<Notice> {
             Code::ExistingData,
             format!(
                 "The existing rows of {} are not recomputed: a changed condition or expression applies only to the \
-             records that follow. START FROM EARLIEST would read the sources again instead.",
+                 records that follow. START FROM EARLIEST would read the sources again instead.",
                 new.output().name
             ),
         )

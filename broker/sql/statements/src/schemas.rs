@@ -82,7 +82,8 @@ impl<'a> CallerSubjects<'a> {
                         Notice::new(
                             Code::Schema,
                             format!(
-                                "Subject {subject} has schema {id} under the id {registered}, which records will name."
+                                "Subject {subject} has schema {id} under the id {registered}, which records will \
+                                 name."
                             ),
                         )
                     }));

@@ -127,14 +127,15 @@ pub(super) fn assign_name(
         if std::mem::take(replaces) {
             let name = definition.declared_name();
             compiled.notices.push(Notice::new(Code::NameResolution, format!(
-                "The earlier {name} remains, as public.{name} in DROP. Its pipelines and views use it until they are replaced."
+                "The earlier {name} remains, as public.{name} in DROP. Its pipelines and views use it until they are \
+                 replaced."
             )));
         }
         compiled.notices.push(Notice::new(
             Code::NameResolution,
             format!(
                 "{} {} has this name only for you. To share it, drop it, and declare it with the permission to create \
-             topic {topic}.",
+                 topic {topic}.",
                 kind_name(definition),
                 definition.declared_name()
             ),

@@ -302,7 +302,8 @@ pub(super) async fn task_reports(
     if entry.statement.paused && out.accepts_status_notices {
         let notice = Notice::new(
             Code::IncompleteResult,
-            "After a restart or a leader change, a paused pipeline shows the counts of its last snapshot, if it can load one.",
+            "After a restart or a leader change, a paused pipeline shows the counts of its last snapshot, if it can \
+             load one.",
         );
         out.send(Event::Notice(notice)).await?;
     }

@@ -75,8 +75,8 @@ async fn rejection_notice(pipelines: &Pipelines, connector: &Connector) -> Optio
     Some(Notice::new(
         Code::RejectedRows,
         format!(
-            "Connector '{name}' has rejected rows, which are missing or stale unless they were corrected since. For the \
-         reasons, run: leat consume {name}-rejected --until latest --json"
+            "Connector '{name}' has rejected rows, which are missing or stale unless they were corrected since. For \
+             the reasons, run: leat consume {name}-rejected --until latest --json"
         ),
     ))
 }

@@ -183,8 +183,8 @@ async fn add_columns(
         let notice = Notice::warning(
             Code::IncompleteResult,
             format!(
-                "the catalog may lack columns of these topics, which are offline or could not be sampled within \
-             {} s: {}. Repeat the query, or declare them with CREATE STREAM.",
+                "the catalog may lack columns of these topics, which are offline or could not be sampled within {} s: \
+                 {}. Repeat the query, or declare them with CREATE STREAM.",
                 SAMPLING_TIMEOUT.as_secs(),
                 infer::list(pending.iter().map(|name| (*name).to_owned()))
             ),

@@ -213,8 +213,8 @@ impl<'a> Upstream<'a> {
                 Code::Topic,
                 format!(
                     "{} has written a record of about {bytes} bytes, beyond its output's max.message.bytes={limit}, \
-                 so consumers and mirrors may fail on it. Results are not compressed, and a join combines rows. \
-                 Raise the limit, or select fewer columns.",
+                     so consumers and mirrors may fail on it. Results are not compressed, and a join combines rows. \
+                     Raise the limit, or select fewer columns.",
                     subject()
                 ),
             ));

@@ -66,8 +66,8 @@ pub(super) async fn insert(
         out.send(Event::Notice(Notice::new(
             Code::Topic,
             format!(
-                "A ROWTIME is older than retention.ms={ms} of topic {name}, so the row may be deleted soon. \
-             `leat topic alter {name} --config retention.ms=-1` keeps it."
+                "A ROWTIME is older than retention.ms={ms} of topic {name}, so the row may be deleted soon. `leat \
+                 topic alter {name} --config retention.ms=-1` keeps it."
             ),
         )))
         .await?;

@@ -216,7 +216,8 @@ pub(super) fn check_query(
         context.note(Notice::warning(
             Code::Semantics,
             format!(
-                "{} is a sink, so this reads the rows that were inserted in Leat, not those in the other system.{remedy}",
+                "{} is a sink, so this reads the rows that were inserted in Leat, not those in the other \
+                 system.{remedy}",
                 table.name
             ),
         ));

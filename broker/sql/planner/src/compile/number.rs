@@ -247,7 +247,8 @@ fn decimal_result_type(
         context.note(Notice::new(
             Code::InexactValue,
             format!(
-                "A product of decimals is rounded from {scale} to {kept_scale} places: cast its factors to a smaller DECIMAL(p, s)."
+                "A product of decimals is rounded from {scale} to {kept_scale} places: cast its factors to a smaller \
+                 DECIMAL(p, s)."
             ),
         ));
     }

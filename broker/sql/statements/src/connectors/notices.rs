@@ -77,7 +77,7 @@ pub(crate) async fn rejection_notices(pipelines: &Pipelines, visible: &Catalog, 
                 Code::RejectedRows,
                 format!(
                     "Connector {name} has rejected rows: see topic {name}-rejected. They are missing unless they were \
-                 corrected since."
+                     corrected since."
                 ),
             )),
             None => Some(Notice::new(

@@ -13,9 +13,8 @@ use crate::{Failure, ScriptError};
 
 const NO_SCHEMA_NOTICE: Notice = Notice::constant(
     Code::InferredColumns,
-    "The events have no schema, so dates and times are inferred as the numbers that \
-    Debezium writes, and decimals as text in base64. To convert them, declare the database's types: SHOW CREATE \
-    prints the statement to edit.",
+    "The events have no schema, so dates and times are inferred as the numbers that Debezium writes, and decimals as \
+     text in base64. To convert them, declare the database's types: SHOW CREATE prints the statement to edit.",
 );
 
 /// The declaration with its columns; `None` unless it is in `debezium-json` and has none.
@@ -57,10 +56,13 @@ pub(super) fn table_notice(stream: &Definition) -> Option<Notice> {
     let (topic, fields) = (&stream.topic, stream.columns.iter().map(|it| (it.name.clone(), it.data_type.clone())));
     debezium::is_envelope(&Vec::from_iter(fields)).then(|| {
         let name = topic.rsplit_once('.').map_or_else(|| format!("{topic}_table"), |(_, table)| table.to_owned());
-        Notice::new(Code::InferredColumns, format!(
-            "Topic {topic} has change events of Debezium, and each is a row here. To read the database's table: CREATE \
-             TABLE {} WITH ('connector'='kafka', 'topic'='{topic}', 'format'='{format}');",
-            sql::quote_identifier(&name)
-        ))
+        Notice::new(
+            Code::InferredColumns,
+            format!(
+                "Topic {topic} has change events of Debezium, and each is a row here. To read the database's table: \
+             CREATE TABLE {} WITH ('connector'='kafka', 'topic'='{topic}', 'format'='{format}');",
+                sql::quote_identifier(&name)
+            ),
+        )
     })
 }

@@ -93,7 +93,7 @@ impl Declaration {
                 Code::InferredColumns,
                 format!(
                     "The records of topic {} have {} fields, and only the {} before '{}' are columns. To read others, \
-                 declare them with CREATE STREAM.",
+                     declare them with CREATE STREAM.",
                     source.topic,
                     fields.len(),
                     declared.len(),

@@ -85,8 +85,8 @@ impl Usage {
             notices.push(Notice::new(
                 Code::InferredColumns,
                 format!(
-                    "A {COLUMNS_HEADER} header in topic {topic} exceeds the limit of {} KiB, so its types are ignored. \
-                 CREATE STREAM can declare them.",
+                    "A {COLUMNS_HEADER} header in topic {topic} exceeds the limit of {} KiB, so its types are \
+                     ignored. CREATE STREAM can declare them.",
                     COLUMNS_HEADER_BYTES_MAX >> 10
                 ),
             ));
@@ -101,9 +101,9 @@ impl Usage {
             notices.push(Notice::new(
                 Code::InferredColumns,
                 format!(
-                    "Only some records of topic {topic} were written with these types: {}. The others may have another \
-                 encoding, unit or precision, and are not converted. DESCRIBE shows how all are read. Load the files \
-                 again with `leat load --replace`, or into separate topics.",
+                    "Only some records of topic {topic} were written with these types: {}. The others may have \
+                     another encoding, unit or precision, and are not converted. DESCRIBE shows how all are read. \
+                     Load the files again with `leat load --replace`, or into separate topics.",
                     list(columns)
                 ),
             ));
@@ -127,7 +127,7 @@ impl Usage {
                 Code::InferredColumns,
                 format!(
                     "These fields have no value in {extent} of topic {topic}, so their values are read as STRING: {}. \
-                 CREATE STREAM can declare another type.",
+                     CREATE STREAM can declare another type.",
                     list(untyped.iter().map(|field| sql::quote_identifier(&shorten(field))))
                 ),
             ));
@@ -140,8 +140,8 @@ impl Usage {
             notices.push(Notice::new(
                 Code::InferredColumns,
                 format!(
-                    "The columns of topic {topic} are the fields in {extent}, and other records may have more. \
-                 CREATE STREAM can declare them."
+                    "The columns of topic {topic} are the fields in {extent}, and other records may have more. CREATE \
+                     STREAM can declare them."
                 ),
             ));
         }

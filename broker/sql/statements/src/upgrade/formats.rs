@@ -182,8 +182,8 @@ pub(super) async fn run(pipelines: &Pipelines, name: &str, out: &EventSender) ->
         out.send_notices(vec![Notice::warning(
             Code::Compatibility,
             format!(
-                "the state of {name} cannot follow the corrections for microseconds and for Debezium's change \
-             events. To get them, {}.",
+                "the state of {name} cannot follow the corrections for microseconds and for Debezium's change events. \
+                 To get them, {}.",
                 correction.recomputation()
             ),
         )])

@@ -162,9 +162,14 @@ impl CallCompiler<'_> {
             );
             self.finalizer.0.push(Step::CheckSize(MAX_LIMIT_ARGUMENT, message));
         } else {
+            let remedy = if name.starts_with("COLLECT_") {
+                "A second argument sets the limit"
+            } else {
+                "The standard dialect fails instead"
+            };
             self.scope.context.note(Notice::new(
                 Code::InexactValue,
-                format!("{name} keeps at most {limit} values of a group, and drops any others."),
+                format!("{name} keeps at most {limit} values of a group, and drops any others. {remedy}."),
             ));
         }
     }

@@ -69,24 +69,19 @@ impl Binder<'_> {
         if calls.is_empty() {
             return Ok(input);
         }
-        let notice = if self.is_append_only(&input) && !self.is_materialized_view {
-            Notice::warning(
+        if self.is_append_only(&input) && !self.is_materialized_view {
+            self.notice(Notice::warning(
                 Code::StateGrowth,
                 "OVER is not ordered by event time, so its state grows with every row, and later rows change its \
-             results. To avoid both, order it only by ROWTIME or the column of timestamp= or WATERMARK FOR, ascending.",
-            )
-        } else {
-            Notice::new(
-                Code::StateGrowth,
-                "OVER keeps all rows of its input as state, and each change rewrites the results of its neighbors.",
-            )
-        };
-        self.notice(notice);
+                 results. To avoid both, order it only by ROWTIME or the column of timestamp= or WATERMARK FOR, \
+                 ascending.",
+            ));
+        }
         if self.reads_lookup(input.node) {
             let notice = Notice::new(
                 Code::Semantics,
-                "The join before OVER is a lookup, so a change of its table does not update earlier results. \
-                          In a MATERIALIZED VIEW it does.",
+                "The join before OVER is a lookup, so a change of its table does not update earlier results. In a \
+                 MATERIALIZED VIEW it does.",
             );
             self.notice(notice);
         }

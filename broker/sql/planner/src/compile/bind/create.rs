@@ -102,8 +102,8 @@ pub(in crate::compile) fn create(
     {
         let notice = Notice::new(
             Code::RejectedRows,
-            "A group whose key is null is missing from the table, because the key's format has no null. \
-                      To keep it, use COALESCE in GROUP BY.",
+            "A group whose key is null is missing from the table, because the key's format has no null. To keep it, \
+             use COALESCE in GROUP BY.",
         );
         binder.notice(notice);
     }

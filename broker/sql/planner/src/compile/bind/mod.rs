@@ -73,7 +73,7 @@ use super::catalog::{Catalog, Definition};
 use super::logical::lineage::Lineage;
 use super::session::Session;
 use crate::compile::context::CompileContext;
-use crate::notice::{Code, Notice};
+use crate::notice::Notice;
 use crate::optimize::{self, Options};
 use crate::sql::{CommonTable, Error};
 use leat_plan::graph::{Graph, NODES_MAX, Node, NodeId, NodeKind};
@@ -300,12 +300,9 @@ impl<'a> Binder<'a> {
 
     /// Completes the graph, whose last node was added, and optimizes it. Returns the notices too.
     fn finish(mut self, is_bounded: bool) -> Result<(Graph, Vec<Notice>), Error> {
-        if self.is_materialized_view && !self.unlimited_ranks.is_empty() {
-            self.notice(Notice::new(
-                Code::StateGrowth,
-                "A rank has no upper limit, so each change rewrites all rows that follow it.",
-            ));
-        } else if let Some((_, at)) = self.unlimited_ranks.first() {
+        if !self.is_materialized_view
+            && let Some((_, at)) = self.unlimited_ranks.first()
+        {
             let error = Error::unsupported(*at, "a rank without an upper limit is not supported, unless by event time");
             return Err(error.expected(
                 "a condition like rank <= 10 in QUALIFY or an enclosing WHERE, or CREATE MATERIALIZED VIEW",

@@ -9,7 +9,6 @@ use crate::compile::aggregate::{GroupResolver, is_aggregate};
 use crate::compile::over::partition_keys;
 use crate::compile::scope::TypedExpr;
 use crate::compile::typer::location_of;
-use crate::notice::{Code, Notice};
 use crate::sql::Error;
 use crate::sql::walk::function_name;
 use leat_plan::Window;
@@ -78,10 +77,6 @@ impl Binder<'_> {
             total.expr.map_columns(&|column| first_right + column);
             joined.scope.add_computed(call, total);
         }
-        self.notice(Notice::new(
-            Code::StateGrowth,
-            "With an aggregate OVER a partition, each change rewrites all rows of that partition.",
-        ));
         Ok(joined)
     }
 }

@@ -85,8 +85,8 @@ impl OutputTypes<'_> {
 
 pub(in crate::compile) const SIGNED_KEY: Notice = Notice::constant(
     Code::RejectedRows,
-    "the key format KAFKA has only signed integers, so rows with a key from 2^63 on are rejected. \
-     WITH (key_format='JSON') keeps them.",
+    "the key format KAFKA has only signed integers, so rows with a key from 2^63 on are rejected. WITH \
+     (key_format='JSON') keeps them.",
 )
 .labeled();
 

@@ -15,14 +15,14 @@ use crate::optimize::encode;
 
 const LINEAR_NOTICE: Notice = Notice::constant(
     Code::Compatibility,
-    "To write what its rules version always has, this pipeline runs on the linear engine, and \
-    stops if its state does not fit in memory. Rules version 3 has no such limit.",
+    "To write what its rules version always has, this pipeline runs on the linear engine, and stops if its state does \
+     not fit in memory. Rules version 3 has no such limit.",
 );
 
 const TOO_LARGE_NOTICE: Notice = Notice::constant(
     Code::Compatibility,
-    "The expressions are too long or too deeply nested for a stored graph, so this \
-    pipeline runs on the linear engine, and stops if its state does not fit in memory.",
+    "The expressions are too long or too deeply nested for a stored graph, so this pipeline runs on the linear \
+     engine, and stops if its state does not fit in memory.",
 );
 
 /// The metadata's limit for a stored plan.
@@ -30,8 +30,8 @@ const LOWERED_BYTES_MAX: usize = 1 << 20;
 
 const MANY_WINDOWS_NOTICE: Notice = Notice::constant(
     Code::SlowPlan,
-    "each row is in more than 100,000 windows, so this query is slow and can \
-    reach its limit of state. Use a smaller size, or a larger advance, slide or step.",
+    "each row is in more than 100,000 windows, so this query is slow and can reach its limit of state. Use a smaller \
+     size, or a larger advance, slide or step.",
 )
 .labeled();
 

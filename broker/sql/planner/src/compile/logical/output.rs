@@ -79,8 +79,8 @@ fn describe_records(plan: &mut PhysicalPlan, output: &Definition, context: &Comp
             context.note(Notice::warning(
                 Code::InexactValue,
                 format!(
-                    "the names and types of the columns exceed the 64 KiB of a leat.columns header, so topic {} \
-                 keeps its types only while it is declared. AVRO has no such limit.",
+                    "the names and types of the columns exceed the 64 KiB of a leat.columns header, so topic {} keeps \
+                     its types only while it is declared. AVRO has no such limit.",
                     output.topic
                 ),
             ));
@@ -111,7 +111,8 @@ fn report_losses(output: &Definition, plan: &PhysicalPlan, context: &CompileCont
             context.note(Notice::warning(
                 Code::InexactValue,
                 format!(
-                    "KAFKA writes '{name}' as text, to keep its microseconds. A time with milliseconds is a 64-bit integer."
+                    "KAFKA writes '{name}' as text, to keep its microseconds. A time with milliseconds is a 64-bit \
+                     integer."
                 ),
             ));
         }

@@ -270,8 +270,8 @@ impl SchemaNeed {
             Notice::warning(
                 Code::Schema,
                 format!(
-                    "subject {} has plain numbers where the statement writes times, so those of earlier records \
-                 will be read as microseconds. If they have another unit, write to another topic.",
+                    "subject {} has plain numbers where the statement writes times, so those of earlier records will \
+                     be read as microseconds. If they have another unit, write to another topic.",
                     self.subject
                 ),
             )
@@ -324,8 +324,8 @@ impl SchemaNeed {
                 notices.push(Notice::warning(
                     Code::Schema,
                     format!(
-                        "a new column takes the field number of another in {}, so other readers of the topic \
-                     take it for a rename. If it is none, write to another topic.",
+                        "a new column takes the field number of another in {}, so other readers of the topic take it \
+                         for a rename. If it is none, write to another topic.",
                         self.subject
                     ),
                 ));
@@ -391,7 +391,7 @@ impl SchemaNeed {
                 Code::Schema,
                 format!(
                     "There is no subject {subject} with the message {}, so its fields are taken to be the columns, \
-                 numbered from 1 in their order.",
+                     numbered from 1 in their order.",
                     name.unwrap_or_default()
                 ),
             ));

@@ -167,8 +167,8 @@ impl Session {
         if schemas.value.record_types.len() > 1 && schemas.value.full_name.is_none() {
             notices.push(Notice::warning(
                 Code::Schema,
-                "the target has several record types, so the rows may get a new type, derived from its \
-                 columns. To choose one, insert into a source that is declared with value_schema_full_name.",
+                "the target has several record types, so the rows may get a new type, derived from its columns. To \
+                 choose one, insert into a source that is declared with value_schema_full_name.",
             ));
         }
         for (schema, setting) in [&mut schemas.key, &mut schemas.value].into_iter().zip(TARGET_READER_SETTINGS) {

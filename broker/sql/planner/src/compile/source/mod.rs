@@ -112,7 +112,7 @@ pub(super) fn without_columns(
             Code::Semantics,
             format!(
                 "By default, Debezium sends no event for TRUNCATE, and {} would keep the rows. Set \
-             skipped.operations=none in the connector.",
+                 skipped.operations=none in the connector.",
                 definition.name
             ),
         ));

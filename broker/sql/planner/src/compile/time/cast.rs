@@ -296,7 +296,8 @@ pub(super) fn note_milliseconds(
     context.note(Notice::warning(
         Code::Semantics,
         format!(
-            "{number} is a number, and is taken as milliseconds since 1970. Write TO_TIMESTAMP({number}) if it counts seconds, or else EPOCH_MS({number})."
+            "{number} is a number, and is taken as milliseconds since 1970. Write TO_TIMESTAMP({number}) if it counts \
+             seconds, or else EPOCH_MS({number})."
         ),
     ));
     Ok(())

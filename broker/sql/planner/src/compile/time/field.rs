@@ -68,7 +68,8 @@ fn note_convention(field: &str, operand: &TypedExpr, rules: DialectRules, contex
     context.note(Notice::new(
         Code::Semantics,
         format!(
-            "Unlike in PostgreSQL and DuckDB, EXTRACT({field} FROM time) omits {omitted}: DATE_PART('{field}', time) does not."
+            "Unlike in PostgreSQL and DuckDB, EXTRACT({field} FROM time) omits {omitted}: DATE_PART('{field}', time) \
+             does not."
         ),
     ));
 }
@@ -85,7 +86,8 @@ fn note_justified(field: &str, source: &ast::Expr, compiled: &Expr, rules: Diale
     if rules.notes_conventions && matches!(field, "day" | "hour") && !is_justified {
         context.note(Notice::new(
             Code::Semantics,
-            "Unlike in PostgreSQL and DuckDB, 24 hours of a computed interval count as a day: EXTRACT(EPOCH FROM x) gives its length.",
+            "Unlike in PostgreSQL and DuckDB, 24 hours of a computed interval count as a day: EXTRACT(EPOCH FROM x) \
+             gives its length.",
         ));
     }
 }

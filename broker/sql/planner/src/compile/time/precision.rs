@@ -115,7 +115,8 @@ pub(in crate::compile) fn cast_target(
         context.note(Notice::new(
             Code::Semantics,
             format!(
-                "Unlike in PostgreSQL and DuckDB, a cast of text to {to} keeps only milliseconds: write {to}(6) or {to}(3)."
+                "Unlike in PostgreSQL and DuckDB, a cast of text to {to} keeps only milliseconds: write {to}(6) or \
+                 {to}(3)."
             ),
         ));
     }

@@ -114,7 +114,8 @@ pub(in crate::compile) fn note_utc_periods(length_ms: i64, rules: DialectRules, 
         context.note(Notice::warning(
             Code::Semantics,
             format!(
-                "windows and TIME_BUCKET of instants are aligned in UTC, not in {}: use DATE_TRUNC, or give the window a time zone.",
+                "windows and TIME_BUCKET of instants are aligned in UTC, not in {}: use DATE_TRUNC, or give the \
+                 window a time zone.",
                 rules.zone
             ),
         ));

@@ -157,7 +157,8 @@ pub(super) fn at_time_zone(
     if !is_utc && !is_zoned && !rules.has_postgres_times && !is_cast(source) && !time.expr.is_constant() {
         context.note(Notice::new(
             Code::Semantics,
-            "AT TIME ZONE takes a column as a local time in that zone, and converts it to UTC. For the other direction, write x::TIMESTAMPTZ AT TIME ZONE.",
+            "AT TIME ZONE takes a column as a local time in that zone, and converts it to UTC. For the other \
+             direction, write x::TIMESTAMPTZ AT TIME ZONE.",
         ));
     }
     let ms = convert(to_millis(time.clone()), &Type::Timestamp, rules, at, context)?;

@@ -65,8 +65,8 @@ pub(crate) fn resolve(graph: &mut Graph, encoded_type: &dyn Fn(&Source, &Column)
     }
     outcome.has_missed.get().then_some(Notice::constant(
         Code::InexactValue,
-        "A value is used as its source encodes it, but was computed or stored since: its nanoseconds are 0, its \
-         text is in UTC, and its fields are null. Convert it where the source is read.",
+        "A value is used as its source encodes it, but was computed or stored since: its nanoseconds are 0, its text \
+         is in UTC, and its fields are null. Convert it where the source is read.",
     ))
 }
 

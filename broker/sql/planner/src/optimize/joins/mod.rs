@@ -134,7 +134,7 @@ pub(super) fn notices(graph: &Graph, statistics: &Statistics) -> Vec<Notice> {
             Code::SlowPlan,
             format!(
                 "The join of {left} and {right} has no key, so it compares every pair of rows, on one partition. An \
-             equality between its sides would avoid that."
+                 equality between its sides would avoid that."
             ),
         ))
     };

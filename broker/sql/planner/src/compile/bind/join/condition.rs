@@ -190,7 +190,7 @@ impl Condition {
                 Code::InexactValue,
                 format!(
                     "the join compares the {} '{a_name}' with the {} '{b_name}', so only whole milliseconds match. \
-                 DATE_TRUNC('millisecond', ...) drops the microseconds.",
+                     DATE_TRUNC('millisecond', ...) drops the microseconds.",
                     a.data_type, b.data_type
                 ),
             ));

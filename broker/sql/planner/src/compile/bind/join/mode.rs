@@ -212,9 +212,8 @@ impl Binder<'_> {
         if emits_unmatched_eagerly && (0..2).any(|side| join.kind.emits_unmatched(side)) {
             self.context.note(Notice::warning(
                 Code::Semantics,
-                "an outer join without GRACE PERIOD emits a row with nulls if it reads the row before \
-                 its match, and the order in which it reads two topics varies. Add GRACE PERIOD after WITHIN to wait \
-                 for the match.",
+                "an outer join without GRACE PERIOD emits a row with nulls if it reads the row before its match, and \
+                 the order in which it reads two topics varies. Add GRACE PERIOD after WITHIN to wait for the match.",
             ));
         }
         let default_grace_ms = (DEFAULT_WITHIN_RETENTION_MS - before_ms).saturating_sub(after_ms).max(0);

@@ -121,16 +121,32 @@ impl Binder<'_> {
         for (id, node) in self.graph.nodes.iter().enumerate() {
             let NodeKind::MatchRecognize(plan) = &node.kind else { continue };
             if !plan.keys.is_empty() && plan.retains_keys(self.graph.nodes[node.inputs[0]].columns.len()) {
-                notices.push(Notice::new(Code::StateGrowth, "MATCH_RECOGNIZE keeps state for every key that it has seen, because of MATCH_NUMBER, ^, or a PREV that can read a row before the match."));
+                notices.push(Notice::new(
+                    Code::StateGrowth,
+                    "MATCH_RECOGNIZE keeps state for every key that it has seen, because of MATCH_NUMBER, ^, or a \
+                     PREV that can read a row before the match.",
+                ));
             }
             if plan.within_ms.is_some() {
                 continue;
             }
-            notices.push(Notice::new(Code::StateGrowth, "MATCH_RECOGNIZE keeps a partial match until a later row of its key decides it. WITHIN would limit that state."));
+            notices.push(Notice::new(
+                Code::StateGrowth,
+                "MATCH_RECOGNIZE keeps a partial match until a later row of its key decides it. WITHIN would limit \
+                 that state.",
+            ));
             if plan.emits_late() && self.graph.is_watermark_awaited(id) {
-                notices.push(Notice::warning(Code::LateRows, "a match can be decided after its event time, and is then late for the operators after it: add WITHIN."));
+                notices.push(Notice::warning(
+                    Code::LateRows,
+                    "a match can be decided after its event time, and is then late for the operators after it: add \
+                     WITHIN.",
+                ));
             } else if plan.emits_late() && self.graph.needs_watermark(id) {
-                notices.push(Notice::warning(Code::LateRows, "a match can be decided after its event time, and is then late for windows and joins over this result: add WITHIN."));
+                notices.push(Notice::warning(
+                    Code::LateRows,
+                    "a match can be decided after its event time, and is then late for windows and joins over this \
+                     result: add WITHIN.",
+                ));
             }
         }
         notices.into_iter().for_each(|notice| self.notice(notice));

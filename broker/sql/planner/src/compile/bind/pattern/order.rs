@@ -106,7 +106,11 @@ impl Binder<'_> {
         } else if plan.within_ms.is_some() || clause.expressions().any(|expr| contains(expr, is_time_call)) {
             let is_number = |it: &TypedExpr| it.data_type == Type::BigInt && !input.time.is_event_time(&it.expr);
             if plan.within_ms.is_some() && first.as_ref().is_some_and(is_number) {
-                self.notice(Notice::new(Code::Semantics, "WITHIN reads the first value of ORDER BY as milliseconds. If it has another unit, order by a TIMESTAMP."));
+                self.notice(Notice::new(
+                    Code::Semantics,
+                    "WITHIN reads the first value of ORDER BY as milliseconds. If it has another unit, order by a \
+                     TIMESTAMP.",
+                ));
             }
             plan.time = first.clone().map_or(Ok(None), |first| self.append_millis(input, first, at))?;
         }

@@ -57,15 +57,17 @@ pub(super) fn with_computed_types(
         // Some of PostgreSQL's functions take no BIGINT.
         result.or_else(|error| if computed.is_empty() { Err(error) } else { with_wide(&[]) })
     };
-    let with_notice = |texts: &[&str]| -> Option<Compiled> {
-        texts.first()?;
-        let mut compiled = with_texts(texts).ok()?;
-        compiled.notices.push(Notice::new(Code::Compatibility, format!(
-            "The statement uses the bytes of '{}' as text, so they are read as UTF-8, or else with escapes such as \\xff.",
+    let with_notice =
+        |texts: &[&str]| -> Option<Compiled> {
+            texts.first()?;
+            let mut compiled = with_texts(texts).ok()?;
+            compiled.notices.push(Notice::new(Code::Compatibility, format!(
+            "The statement uses the bytes of '{}' as text, so they are read as UTF-8, or else with escapes such as \
+             \\xff.",
             texts.join("', '")
         )));
-        Some(compiled)
-    };
+            Some(compiled)
+        };
     let operations = find_all(query.all_expressions(), is_string_operation);
     let operands = find_all(operations.into_iter().flat_map(operands), |expr| is_name(expr) || takes_bytes(expr));
     let operands =

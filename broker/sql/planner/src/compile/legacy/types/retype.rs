@@ -59,7 +59,8 @@ impl<'a> ChangedColumn<'a> {
         Notice::new(
             Code::Compatibility,
             format!(
-                "The statement uses '{name}' of {source} as a {released}, so it is read as in release 0.3.0. {effect}."
+                "The statement uses '{name}' of {source} as a {released}, so it is read as in release 0.3.0. \
+                 {effect}."
             ),
         )
     }
