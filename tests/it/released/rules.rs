@@ -28,6 +28,13 @@ pub(super) async fn check(release: &str) {
         "b81221a" => ("2", "2"),
         _ => ("3", "3"),
     };
+    let quoted = r#"SET 'dialect'='postgresql'; SELECT "current_database"(); UNSET 'dialect';"#;
+    sql.execute(quoted).await.expect(quoted);
+    // Release 0.4.0 can still take over, and could not compile these.
+    for call in ["RANDOM()", r#""upper"(item)"#] {
+        let error = sql.execute(&format!("CREATE VIEW newer AS SELECT {call} AS x FROM sales;")).await.expect_err(call);
+        assert!(error.to_string().contains("feature level 6"), "{error}");
+    }
     assert_eq!(update_feature_level(&mut broker.target.connect(), newest, false).error_message, None);
 
     sql.execute(&transcript.statements).await.expect("statements");

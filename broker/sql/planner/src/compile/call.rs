@@ -51,7 +51,9 @@ pub(crate) fn is_listed_function(name: &str) -> bool {
 /// Refuses the calls that brokers of release 0.4.0 could not compile in a stored statement.
 pub(super) fn check_edition(expr: &ast::Expr, corrections: &super::Corrections) -> Result<(), Error> {
     let ast::Expr::Function(call) = expr else { return Ok(()) };
-    let (message, remedy) = if !corrections.has_quoted_calls && quoted_built_in(call).is_some() {
+    // Release 0.4.0 accepts quotes around the functions of the system catalog.
+    let is_quoted = || quoted_built_in(call).is_some_and(|name| !super::system::has_function(&name));
+    let (message, remedy) = if !corrections.has_quoted_calls && is_quoted() {
         (format!("the quoted function name {} needs", call.name), "the name without quotes")
     } else if !corrections.has_random && super::bind::random::is_call(call) {
         (

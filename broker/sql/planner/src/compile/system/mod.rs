@@ -44,3 +44,8 @@ pub fn lists_columns(statement: &Statement) -> bool {
     let mut relations = statement.kind.source_names().into_iter().filter_map(find);
     relations.any(|it| ["pg_attribute", "columns", "column_privileges"].contains(&it.name.as_str()))
 }
+
+/// Whether the catalog has a function of this name, in any case.
+pub(super) fn has_function(name: &str) -> bool {
+    functions::find(&name.to_lowercase()).is_some()
+}
