@@ -108,6 +108,7 @@ fn loaded_integers_compute_as_bigint_and_bytes_as_text() {
             ("SELECT x + x FROM (SELECT a AS x FROM $) AS renamed", "-4294967296"),
             ("SELECT items[1] * items[1] FROM $", "10000000000"),
             ("SELECT UPPER(b), -a FROM $ WHERE b = 'abc' AND b IN ('abc', 'x') AND b LIKE 'a%'", "ABC,2147483648"),
+            ("SELECT LEN(raw) FROM $ WHERE UPPER(raw) <> ''", "1"),
             ("SELECT b || 'x', CONCAT('x', b) FROM $", "abcx,xabc"),
             ("SELECT SUBSTRING(b, 1, 2), LEN(raw) FROM $", "ab,1"),
             ("SELECT UPPER(raw), FROM_BYTES(b, 'hex') FROM $", "\\XFF,616263"),

@@ -85,7 +85,7 @@ async fn inferred_microseconds_are_a_bigint_for_the_expressions_that_need_one() 
         CREATE STREAM earlier (at BIGINT) WITH (kafka_topic='again', value_format='PROTOBUF', partitions=1);
         CREATE STREAM again WITH (value_format='PROTOBUF') AS SELECT * FROM clicks;";
     let notices = fixture.sql.execute(script).await.expect("three pipelines").join("\n");
-    assert!(notices.contains("'at' of clicks as a BIGINT") && !notices.contains("'at' of copy"), "{notices}");
+    assert!(notices.contains("'at' is written as a BIGINT"), "{notices}");
     let (micros, time) = (1_709_294_400_000_001_i64, "2024-03-01 12:00:00.000001");
     for source in [
         "clicks",

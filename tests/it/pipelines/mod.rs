@@ -5,6 +5,7 @@ mod backlog;
 mod batch_queries;
 mod budget;
 mod chained;
+mod coercions;
 mod compacted;
 mod completeness;
 mod counts;

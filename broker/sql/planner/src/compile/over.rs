@@ -264,8 +264,8 @@ impl OverResolver<'_> {
         let (Some(first), true) = (raw_arguments.first(), raw_arguments.len() <= 3) else {
             return Err(invalid().expected(usage));
         };
-        let mut typed = compile_expr(first, &mut RowResolver(self.scope))?;
         let row = &mut RowResolver(self.scope);
+        let mut typed = coercion::Usage::Computation.preferred(compile_expr(first, row)?, row);
         if row.rules().has_coercible_columns
             && let Some(default) = raw_arguments.get(2)
         {

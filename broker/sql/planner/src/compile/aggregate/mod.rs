@@ -185,7 +185,8 @@ pub(super) fn minus_ms(time: Expr, ms: i64) -> Expr {
 
 impl Resolver for GroupResolver<'_> {
     fn hint(&self, expr: &Expr) -> Hint {
-        self.scope.lineage.of_groups(&self.keys, &self.calls).expr(expr)
+        let groups = self.scope.lineage.of_groups(&self.keys, &self.calls);
+        if self.scope.rules.has_coercible_columns { self.scope.hint_over(&groups, expr) } else { groups.expr(expr) }
     }
 
     fn rules(&self) -> DialectRules {

@@ -85,7 +85,12 @@ impl Inputs<'_> {
 
     fn integer(&self, expr: &ast::Expr) -> Result<TypedExpr, Error> {
         Ok(TypedExpr::new(
-            coerce(self.compile(expr)?, &Type::BigInt, location_of(expr), &self.scope.context)?,
+            coerce(
+                coercion::signed(self.compile(expr)?, &RowResolver(self.scope)),
+                &Type::BigInt,
+                location_of(expr),
+                &self.scope.context,
+            )?,
             Type::BigInt,
         ))
     }
@@ -125,7 +130,7 @@ impl Inputs<'_> {
     /// The value, offset and default of `LAG` or `LEAD`.
     fn neighbor_arguments(&self, arguments: &[&ast::Expr], at: Location) -> Result<Vec<TypedExpr>, Error> {
         let context = &self.scope.context;
-        let value = self.compile(arguments[0])?;
+        let value = coercion::Usage::Computation.preferred(self.compile(arguments[0])?, &RowResolver(self.scope));
         let one = TypedExpr::new(Expr::Literal(Value::Int(1)), Type::BigInt);
         let offset = arguments.get(1).map_or(Ok(one), |offset| self.integer(offset))?;
         let default = arguments.get(2).map_or(Ok(TypedExpr::new(NULL, Type::Null)), |default| self.compile(default))?;

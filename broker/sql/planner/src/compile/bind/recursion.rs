@@ -1,8 +1,9 @@
 //! `WITH RECURSIVE`. The recursive term is bound in place, so that it is decorrelated like any other query.
 
 use super::relation::Relation;
-use super::set::{convert_literals, declared, dominant_type, unify, with_names};
+use super::set::{coerce_columns, convert_literals, declared, dominant_type, unify, with_names};
 use super::{Binder, CommonTables, Context};
+use crate::compile::coercion;
 use crate::compile::postgresql::{self, WIDE_SCALE};
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::strict;
@@ -104,7 +105,10 @@ impl Binder<'_> {
             let mut fields = declared(relation);
             for ((field, to), time) in fields.iter_mut().zip(types).zip(times) {
                 let from = std::mem::replace(&mut field.data_type, to.clone());
-                let value = TypedExpr::new(field.expr.clone(), from);
+                let mut value = TypedExpr::new(field.expr.clone(), from);
+                if relation.scope.rules.has_coercible_columns {
+                    value = coercion::assigned(value, &relation.scope.hint(&field.expr), to);
+                }
                 let value = postgresql::converted(value, *time, &RowResolver(&relation.scope), term.at)?;
                 field.expr = if value.data_type == *to {
                     value.expr
@@ -131,6 +135,7 @@ impl Binder<'_> {
                 self.trace(operand);
             }
             convert_literals(&mut operands, 1, term, context)?;
+            coerce_columns(&mut operands);
             let common = unify(&operands, context)?.swap_remove(0);
             let needed: Vec<Type> = types.iter().zip(common).map(|(from, to)| widened(from, to.data_type)).collect();
             let needed_times = time_types(&operands, types.len());

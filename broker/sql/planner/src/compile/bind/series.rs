@@ -6,6 +6,7 @@ use super::values::evaluate;
 use super::{Binder, Context};
 use crate::compile::call;
 use crate::compile::coerce::{coerce, common_type};
+use crate::compile::coercion;
 use crate::compile::context::CompileContext;
 use crate::compile::grouped::is_grouped;
 use crate::compile::postgresql;
@@ -83,7 +84,10 @@ impl Series {
         let invalid =
             || Error::of(SqlState::UNDEFINED_FUNCTION, at, "invalid arguments for GENERATE_SERIES").expected(USAGE);
         let ([start, stop] | [start, stop, _]) = *arguments else { return Err(invalid()) };
-        let compile = |expr: &ast::Expr| compile_expr(expr, &mut RowResolver(scope));
+        let compile = |expr: &ast::Expr| {
+            let row = &mut RowResolver(scope);
+            compile_expr(expr, row).map(|value| coercion::signed(value, row))
+        };
         let (start, stop) = (compile(start)?, compile(stop)?);
         if let Some(step) = arguments.get(2) {
             let step_type =

@@ -140,7 +140,7 @@ pub(super) fn convert_literals(
 }
 
 /// Applies the coercions without which a column would have no type in common with another operand's.
-fn coerce_columns(operands: &mut [(Relation, Location)]) {
+pub(super) fn coerce_columns(operands: &mut [(Relation, Location)]) {
     let columns = Vec::from_iter(operands.iter().map(|(operand, _)| declared(operand)));
     for (operand, _) in operands.iter_mut().filter(|(it, _)| it.scope.rules.has_coercible_columns) {
         let (lineage, mut column) = (operand.scope.lineage.clone(), 0);

@@ -17,7 +17,7 @@ mod value;
 use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::operands::{Usage, align, implicit, resolve};
+pub(super) use self::operands::{Usage, align, implicit, resolve, signed};
 pub use self::sources::nanosecond_settings;
 pub(super) use self::sources::{annotate, is_coercible};
 pub(super) use self::value::{assigned, counted_time, encoded_type};

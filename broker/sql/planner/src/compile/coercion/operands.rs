@@ -131,6 +131,11 @@ pub(in crate::compile) fn implicit(value: &TypedExpr, resolver: &dyn Resolver) -
     resolver.rules().has_coercible_columns.then(|| convert(value, &resolver.hint(&value.expr), None, &|_| true))?
 }
 
+/// Converts a `BIGINT UNSIGNED` for a clause that takes an integer.
+pub(in crate::compile) fn signed(value: TypedExpr, resolver: &dyn Resolver) -> TypedExpr {
+    implicit(&value, resolver).filter(|_| resolver.hint(&value.expr).is_wide_integer(&value.data_type)).unwrap_or(value)
+}
+
 /// Converts one of two values that are compared, if they have no common type.
 pub(in crate::compile) fn align([left, right]: [TypedExpr; 2], rows: [&dyn Resolver; 2]) -> [TypedExpr; 2] {
     let aligned = |value: TypedExpr, other: &Type, row: &dyn Resolver| {
@@ -181,7 +186,10 @@ pub(in crate::compile) fn resolve(
             .filter_map(|(index, it)| Some((index, operands.converted(index, it)?)))
             .collect();
         let singles = converted.chunks(1).take(SINGLE_CONVERSIONS_MAX);
-        let mut choices = Some(&converted[..]).filter(|all| all.len() > 1).into_iter().chain(singles);
+        // A collection is left alone if its index is enough.
+        let is_scalar = |it: &TypedExpr| !matches!(it.data_type, Type::Array(_) | Type::Map(..) | Type::Struct(_));
+        let scalars = Vec::from_iter(converted.iter().filter(|(_, it)| is_scalar(it)).cloned());
+        let mut choices = [&scalars[..], &converted[..]].into_iter().filter(|it| !it.is_empty()).chain(singles);
         let result = choices.find_map(|choice| {
             let mut values = preferred.clone();
             choice.iter().for_each(|(index, value)| values[*index].clone_from(value));

@@ -1,5 +1,6 @@
 //! Builds the expressions that apply coercions, to scalars and within arrays, maps and structs.
 
+use leat_values::decimal::DIGITS_MAX;
 use leat_values::expr::function::{ENCODED_FIELD, TIME_COUNT};
 use leat_values::expr::{CastRules, Expr, Lambda, LambdaOp, NumericType, Operator};
 use leat_values::logical::LogicalType;
@@ -55,6 +56,8 @@ pub(super) fn coercion_of(hint: &Hint, data_type: &Type) -> Option<(Coercion, Ty
     let to = match (&coercion.conversion, data_type) {
         (Conversion::Count(unit), Type::Date | Type::Time) if unit.time == *data_type => Type::Integer,
         (Conversion::Count(unit), _) if unit.time == *data_type => Type::BigInt,
+        // The median of dates can be a noon.
+        (Conversion::Time(Unit { time: Type::Date, .. }), Type::Double) => Type::Timestamp,
         (Conversion::Time(unit), _) if is_number(data_type) => unit.time.clone(),
         (Conversion::Field { from, to }, _) if from == data_type => to.clone(),
         (Conversion::Text, Type::Bytes) => Type::String,
@@ -159,7 +162,7 @@ fn convert_fields(
 
 fn convert_scalar(value: &TypedExpr, conversion: &Conversion, to: &Type) -> Expr {
     let (own, from) = (value.expr.clone(), &value.data_type);
-    let cast = |operand: Expr, to: &Type| Expr::Cast {
+    let cast = |operand: Expr, from: &Type, to: &Type| Expr::Cast {
         operand: operand.into(),
         from: from.clone(),
         to: to.clone(),
@@ -174,17 +177,21 @@ fn convert_scalar(value: &TypedExpr, conversion: &Conversion, to: &Type) -> Expr
     match conversion {
         Conversion::Count(unit) if unit.is_nanos => encoded(value, to, scaled(Operator::Multiply, own, unit)),
         Conversion::Count(unit) => scaled(Operator::Multiply, own, unit),
-        Conversion::Time(unit) if *from == Type::BigInt => scaled(Operator::Divide, own, unit),
-        Conversion::Time(unit) if *from == Type::Double => scaled(Operator::Divide, time::rounded(own), unit),
-        Conversion::Time(unit) => scaled(Operator::Divide, time::rounded(cast(own, &Type::Double)), unit),
+        Conversion::Time(unit) if unit.time != *to => time::days_to_millis(own),
+        Conversion::Time(unit) => {
+            let whole = Type::Decimal(DIGITS_MAX, 0);
+            let count = if *from == Type::BigInt { own } else { cast(cast(own, from, &whole), &whole, &Type::BigInt) };
+            let time = scaled(Operator::Divide, count, unit);
+            if to.is_interval() { time::justified(time) } else { time }
+        }
         Conversion::Field { .. } if from.is_timestamp() && *to == Type::String => {
             encoded(value, to, time::iso_text(value))
         }
-        Conversion::Field { .. } if *to == Type::String || is_number(to) => encoded(value, to, cast(own, to)),
+        Conversion::Field { .. } if *to == Type::String || is_number(to) => encoded(value, to, cast(own, from, to)),
         Conversion::Field { .. } => encoded(value, to, NULL),
         Conversion::Text => conform(own, LogicalType::String),
         Conversion::Widen => own,
-        Conversion::Narrow | Conversion::Signed => cast(own, to),
+        Conversion::Narrow | Conversion::Signed => cast(own, from, to),
     }
 }
 

@@ -108,7 +108,11 @@ impl Lineage {
             Expr::OrNull(operand) => self.expr(operand),
             Expr::Case(branches, otherwise) => self.any_of(branches.iter().map(|it| &it.1).chain([&**otherwise])),
             Expr::Coalesce(values) => self.any_of(values),
-            Expr::Field(operand, index) => self.expr(operand).field(*index),
+            Expr::Field(operand, index) => match self.expr(operand) {
+                // The sum of an average that is computed from a sum and a count.
+                pair if *index == 0 && time_count(&pair).is_some() => Hint::Plain.with(pair.coercion().cloned()),
+                record => record.field(*index),
+            },
             Expr::Element(operand, _) | Expr::Entry(operand, _) => self.expr(operand).element(),
             Expr::Array(values) => self.any_of(values).array(),
             Expr::Map(entries) => Hint::Map(Hint::Plain.into(), self.any_of(entries.iter().skip(1).step_by(2)).into()),

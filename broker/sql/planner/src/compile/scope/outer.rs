@@ -84,13 +84,18 @@ impl Scope {
         if self.outer.is_none() && self.right_lineage.is_none() {
             return self.lineage.expr(expr);
         }
+        self.hint_over(&self.lineage, expr)
+    }
+
+    /// Like [`Scope::hint`], with another row in place of its own.
+    pub(in crate::compile) fn hint_over(&self, own: &Lineage, expr: &Expr) -> Hint {
         let (mut expr, mut row) = (expr.clone(), Lineage::default());
-        self.gather_columns(&mut expr, &mut row);
+        self.gather_columns(own, &mut expr, &mut row);
         row.expr(&expr)
     }
 
     /// Turns each column that an expression refers to, wherever it is, into a column of `row`.
-    fn gather_columns(&self, expr: &mut Expr, row: &mut Lineage) {
+    fn gather_columns(&self, own: &Lineage, expr: &mut Expr, row: &mut Lineage) {
         let hint = match (&*expr, &self.right_lineage) {
             (Expr::Column(column), Some((first, right))) if column >= first => {
                 right.expr(&Expr::Column(column - first))
@@ -100,8 +105,8 @@ impl Scope {
             {
                 outer.lineage.expr(&Expr::Column(*column))
             }
-            (Expr::Column(_), _) => self.lineage.expr(expr),
-            _ => return expr.for_each_child_mut(&mut |child| self.gather_columns(child, row)),
+            (Expr::Column(_), _) => own.expr(expr),
+            _ => return expr.for_each_child_mut(&mut |child| self.gather_columns(own, child, row)),
         };
         *expr = Expr::Column(row.0.len());
         row.0.push(hint);

@@ -6,6 +6,7 @@ use super::precision::{call_for, has_micros, narrowest, to_millis_for};
 use super::{call, checked, folded, int};
 use crate::compile::call::arguments;
 use crate::compile::coerce::coerce;
+use crate::compile::coercion;
 use crate::compile::context::CompileContext;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::DialectRules;
@@ -192,8 +193,8 @@ pub(super) fn parts(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Par
     let context = &resolver.context();
     let (at, rules) = (location_of(expr), resolver.rules());
     if !has_months(expr, context) {
-        let length =
-            to_millis_for("a computed width, or an interval next to months,", compile_expr(expr, resolver)?, context);
+        let length = coercion::Usage::Time.preferred(compile_expr(expr, resolver)?, resolver);
+        let length = to_millis_for("a computed width, or an interval next to months,", length, context);
         return Ok(Parts { months: int(0), ms: convert(length, &Type::Interval, rules, at, context)? });
     }
     check_postgres_form(expr, rules)?;

@@ -61,9 +61,14 @@ pub(super) fn iso_text(timestamp: &TypedExpr) -> Expr {
     call("STRFTIME_MICROS", [to_micros(timestamp.clone()).expr, text("%Y-%m-%dT%H:%M:%S.%fZ")])
 }
 
-/// The integer that is nearest to a double, as the product of an interval is.
-pub(super) fn rounded(double: Expr) -> Expr {
-    call("MULTIPLY_INTERVAL", [int(1), double])
+/// The milliseconds of a `DOUBLE` that counts days.
+pub(super) fn days_to_millis(days: Expr) -> Expr {
+    call("MULTIPLY_INTERVAL", [int(leat_values::expr::time::DAY_MS), days])
+}
+
+/// Marks an interval as one that counts days, like a difference of timestamps.
+pub(super) fn justified(interval: Expr) -> Expr {
+    call("JUSTIFY_HOURS", [interval])
 }
 
 fn call<const N: usize>(name: &str, arguments: [Expr; N]) -> Expr {

@@ -80,13 +80,17 @@ fn passed(row: &Row<'_>, first: usize) -> Vec<Slot> {
     own(first..first + row.width).into_iter().chain(companions).collect()
 }
 
-/// Keeps the companions that all inputs have.
+/// Keeps the companions that all inputs have. That of a null has any type.
 fn align_union(graph: &mut Graph, inputs: &mut [NodeId], rows: &mut [Row<'_>]) {
-    let mut common = rows[0].companions.clone();
-    common.retain(|it| rows.iter().all(|row| row.companions.contains(it)));
+    let common_type =
+        |column| rows.iter().try_fold(Type::Null, |common, row| row::either(common, row.column(column)?.1));
+    let common = Vec::from_iter((0..rows[0].width).filter_map(|column| Some((column, common_type(column)?))));
     for (input, row) in inputs.iter_mut().zip(rows) {
         let companions = common.iter().filter_map(|(column, _)| Some(row.column(*column)?.0));
         *input = push_selection(graph, *input, Vec::new(), &Vec::from_iter((0..row.width).chain(companions)));
+        for (column, (_, data_type)) in graph.nodes[*input].columns[row.width..].iter_mut().zip(&common) {
+            column.1.clone_from(data_type);
+        }
         row.companions.clone_from(&common);
     }
 }

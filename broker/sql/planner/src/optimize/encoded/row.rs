@@ -71,21 +71,28 @@ impl<'a> Row<'a> {
 
     /// A body over an array can get the companions of the elements, in place of the elements.
     fn resolve_body(&self, lambda: &mut Lambda) {
-        let LambdaOp::Transform(body) = &mut lambda.op else { return self.outcome.has_missed.set(true) };
-        let mut row = Row::new(1 + lambda.captures.len(), self.outcome);
-        for column in 1..row.width {
-            if let Some((companion, data_type)) = self.companion(&lambda.captures[column - 1]) {
+        // Only the type of the collection tells how many parameters a reduction has.
+        let elements = self.companion(&lambda.collection);
+        let (body, parameter) = match (&mut lambda.op, &elements) {
+            (LambdaOp::Transform(body), _) => (body, 0),
+            (LambdaOp::Reduce(_, body), Some((_, Type::Array(_)))) => (body, 1),
+            _ => return self.outcome.has_missed.set(true),
+        };
+        let first = parameter + 1;
+        let mut row = Row::new(first + lambda.captures.len(), self.outcome);
+        for column in first..row.width {
+            if let Some((companion, data_type)) = self.companion(&lambda.captures[column - first]) {
                 lambda.captures.push(companion);
                 row.companions.push((column, data_type));
             }
         }
-        if let Some((elements, Type::Array(item))) = self.companion(&lambda.collection) {
+        if let Some((elements, Type::Array(item))) = elements {
             let (mut swapped, mut with_element) = (body.clone(), row.clone());
-            with_element.companions.push((0, *item));
+            with_element.companions.push((parameter, *item));
             with_element.resolve(&mut swapped);
-            if !crate::optimize::expressions::columns_of(&swapped).contains(&0) {
-                let element = 1 + lambda.captures.len();
-                swapped.map_columns(&|column| if column == element { 0 } else { column });
+            if !crate::optimize::expressions::columns_of(&swapped).contains(&parameter) {
+                let element = first + lambda.captures.len();
+                swapped.map_columns(&|column| if column == element { parameter } else { column });
                 (*body, lambda.collection) = (swapped, elements);
                 return;
             }
@@ -99,7 +106,7 @@ impl<'a> Row<'a> {
 
     pub(super) fn companion(&self, expr: &Expr) -> Option<(Expr, Type)> {
         let mut companion = expr.clone();
-        let data_type = self.replace(&mut companion).filter(|it| *it != Type::Null)?;
+        let data_type = self.replace(&mut companion)?;
         Some((companion, data_type))
     }
 
@@ -124,7 +131,10 @@ impl<'a> Row<'a> {
             Expr::Coalesce(values) => self.any_of(values),
             Expr::Array(values) => Some(Type::Array(self.any_of(values)?.into())),
             Expr::Call(function, values, None) => match function.name() {
-                "GREATEST" | "LEAST" => self.any_of(values),
+                "GREATEST" | "LEAST" | "NULLIF" | "ARRAY_CONCAT" | "ARRAY_CAT" => self.any_of(values),
+                "CHECK_SIZE" | "ARRAY_SORT" | "ARRAY_REVERSE" | "ARRAY_SLICE" | "SLICE" | "[:]" => {
+                    self.replace(values.first_mut()?)
+                }
                 "[]" | "ELEMENT" | "ARRAY_MIN" | "ARRAY_MAX" => element(self.replace(values.first_mut()?)?),
                 _ => None,
             },
@@ -133,10 +143,7 @@ impl<'a> Row<'a> {
     }
 
     fn any_of<'e>(&self, values: impl IntoIterator<Item = &'e mut Expr>) -> Option<Type> {
-        values.into_iter().try_fold(Type::Null, |common, value| match (common, self.replace(value)?) {
-            (Type::Null, other) | (other, Type::Null) => Some(other),
-            (common, other) => (common == other).then_some(common),
-        })
+        values.into_iter().try_fold(Type::Null, |common, value| either(common, self.replace(value)?))
     }
 
     /// The call that chooses among the companions, and its result type.
@@ -162,6 +169,14 @@ impl<'a> Row<'a> {
     }
 }
 
+/// The type of a companion that is one of two.
+pub(super) fn either(first: Type, second: Type) -> Option<Type> {
+    match (first, second) {
+        (Type::Null, other) | (other, Type::Null) => Some(other),
+        (first, second) => (first == second).then_some(first),
+    }
+}
+
 fn element(collection: Type) -> Option<Type> {
     if let Type::Array(item) | Type::Map(_, item) = collection { Some(*item) } else { None }
 }
@@ -171,7 +186,9 @@ pub(super) fn retyped(call: &AggregateCall, argument_type: Type) -> Option<Aggre
     use Function::{Earliest, Latest, Max, Min};
     let result_type = match call.function {
         Min | Max | Earliest { count: None, .. } | Latest { count: None, .. } => argument_type.clone(),
-        Earliest { .. } | Latest { .. } => Type::Array(argument_type.clone().into()),
+        Function::Mode { .. } => argument_type.clone(),
+        Function::Percentile(it) if !it.is_continuous => argument_type.clone(),
+        Earliest { .. } | Latest { .. } | Function::TopK { .. } => Type::Array(argument_type.clone().into()),
         _ => return None,
     };
     Some(AggregateCall { argument_type, result_type, ..call.clone() })

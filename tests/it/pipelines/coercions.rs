@@ -1,0 +1,70 @@
+//! An inferred column has one type, and no clause changes the value of another expression.
+
+use leat_client::ProducerRecord;
+use serde_json::json;
+
+use super::{Fixture, expect_rows};
+use crate::harness::{Registry, skip_unless_leat};
+
+/// Registers a schema for a new topic, and writes one record.
+async fn publish(fixture: &mut Fixture, topic: &'static str, (kind, schema): (&str, &str), payload: &[u8]) {
+    let id = Registry::at(fixture.broker.http_addresses()[0]).register(&format!("{topic}-value"), kind, schema);
+    fixture
+        .execute(&format!(
+            "CREATE STREAM raw_{topic} (v BYTES) WITH (kafka_topic='{topic}', value_format='KAFKA', partitions=1)"
+        ))
+        .await;
+    fixture.produce(ProducerRecord::to(topic).value([&[0], &id.to_be_bytes()[..], payload].concat())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_avro_time_counts_its_own_unit_whatever_the_other_clauses() {
+    if skip_unless_leat("an_avro_time_counts_its_own_unit_whatever_the_other_clauses") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    for (unit, micros) in [("micros", 2_000), ("nanos", 2)] {
+        let time = json!({"type": "long", "logicalType": format!("timestamp-{unit}")});
+        let schema = json!({"type": "record", "name": "Span", "fields": [{"name": "a", "type": time}, {"name": "b", "type": time}]});
+        // 1,007 and 3,007.
+        publish(&mut fixture, unit, ("AVRO", &schema.to_string()), &[0xde, 0x0f, 0xfe, 0x2e]).await;
+        for source in [
+            "$",
+            "$ WHERE a > 1006",
+            "$ WHERE a < TIMESTAMP '2020-01-01 00:00:00' AND b - a < INTERVAL '1' MONTH",
+            "$ GROUP BY ROLLUP(a, b) HAVING b > 0",
+            "(SELECT x AS a, MAX(b) AS b FROM (SELECT a AS x, b FROM $ UNION SELECT a, b FROM $) AS u GROUP BY x) AS g",
+            "(SELECT l.a, r.b FROM $ l JOIN $ r ON l.a % 1000 = r.b % 1000) AS j",
+        ] {
+            let query = format!("SELECT CAST(a AS BIGINT), b - a, EPOCH_US(b - a), YEAR(a) FROM {source}");
+            expect_rows(&fixture.sql, &query.replace('$', unit), json!([[1_007, 2_000, micros, 1970]])).await;
+        }
+        for (query, expected) in [
+            ("SELECT SUM(a), MEDIAN(a), YEAR(MEDIAN(a)) FROM $", json!([1_007, 1_007.0, 1970])),
+            ("SELECT (SELECT MAX(i.b) - o.a FROM $ i) FROM $ o", json!([2_000])),
+        ] {
+            expect_rows(&fixture.sql, &query.replace('$', unit), json!([expected])).await;
+        }
+        fixture
+            .execute(&format!("CREATE STREAM {unit}_spent AS SELECT b - a AS d FROM {unit} WHERE YEAR(a) > 0"))
+            .await;
+        let query = format!("SELECT d FROM {unit}_spent WHERE d < INTERVAL '1' SECOND");
+        expect_rows(&fixture.sql, &query, json!([[2_000]])).await;
+    }
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_json_schema_time_is_its_written_text_where_text_is_needed() {
+    if skip_unless_leat("a_json_schema_time_is_its_written_text_where_text_is_needed") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let schema = r#"{"type":"object","properties":{"seen":{"type":"string","format":"date-time"}}}"#;
+    publish(&mut fixture, "visits", ("JSON", schema), br#"{"seen":"2024-03-01T00:30:00+02:00"}"#).await;
+    for filter in ["", "WHERE seen LIKE '%+02:00'", "WHERE DAY(seen) = 29"] {
+        let query = format!("SELECT seen, SUBSTRING(seen, 1, 10) FROM visits {filter}");
+        expect_rows(&fixture.sql, &query, json!([["2024-02-29 22:30:00.000000", "2024-03-01"]])).await;
+    }
+    fixture.stop();
+}
