@@ -501,7 +501,8 @@ async fn an_outlier_neither_falsifies_a_computation_nor_fails_a_query_of_text() 
     for (query, expected) in [
         ("SELECT * FROM odd WHERE n LIKE 'n%'", json!([["never", "n/a"]])),
         ("SELECT SUM(TRY_CAST(n AS INT)) FROM odd", json!([[40]])),
-        ("SELECT COUNT(*) FROM odd WHERE at <> 'never' AND at > '2024-05-06 11:00:00'", json!([[20]])),
+        ("SELECT COUNT(*) FROM odd WHERE at <> 'never' AND at > '2024-05-05T11:00:00Z'", json!([[20]])),
+        ("SELECT COUNT(*) FROM odd WHERE at < '2024-05-06 13:00:00'", json!([[20]])),
     ] {
         let (rows, notices) = run(sql, query).await;
         assert_eq!(rows, expected, "{query}");

@@ -161,12 +161,13 @@ impl ValueProfile {
         if self.misfit_counts.contains_key(name) { Some(&LogicalType::String) } else { self.declared.get(name) }
     }
 
-    /// Calls `forgets` for each field that is a string only because of a few values. If that returns
-    /// true, the field gets the type of the others.
-    pub fn forget_outliers(&mut self, mut forgets: impl FnMut(&str) -> bool) {
-        let are_few = |name: &str, count| self.fields.get(name).is_some_and(|shape| shape.are_outliers(count));
-        self.misfit_counts.retain(|name, count| !(are_few(name, *count) && forgets(name)));
-        self.fields.forget_outliers(&mut |name| !self.declared.contains_key(name) && forgets(name));
+    /// Calls `forgets` for each field that is a string only because of a few values, with its name and
+    /// its first timestamp. If that returns true, the field gets the type of the other values.
+    pub fn forget_outliers(&mut self, mut forgets: impl FnMut(&str, Option<&str>) -> bool) {
+        self.misfit_counts.retain(|name, count| {
+            !self.fields.get(name).is_some_and(|it| it.are_outliers(*count) && forgets(name, it.first_time.as_deref()))
+        });
+        self.fields.forget_outliers(&mut |name, time| !self.declared.contains_key(name) && forgets(name, time));
     }
 
     /// The columns whose records may not all be in one form, each with a type that only some declare.

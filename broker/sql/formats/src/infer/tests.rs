@@ -143,7 +143,7 @@ fn outliers_do_not_change_a_type() {
         for value in [vec![odd; odd_count], vec![usual; usual_count]].concat() {
             profile.observe(format!(r#"{{"a":{value}}}"#).as_bytes());
         }
-        profile.forget_outliers(|_| true);
+        profile.forget_outliers(|_, _| true);
         let ValueSchema::Objects(fields) = profile.schema() else { panic!("no objects") };
         let inferred = profile.declared_type("a").map_or_else(|| fields[0].1.to_string(), |it| it.to_string());
         assert_eq!(inferred, expected, "{usual_count} of {usual}, {odd_count} of {odd}");

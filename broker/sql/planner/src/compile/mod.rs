@@ -99,7 +99,7 @@ pub use session::{
 };
 pub use statement::compile;
 pub use system::{ClientInfo, CursorInfo, ParameterChange, StatementInfo};
-pub use typed_names::typed_names;
+pub use typed_names::{TypedNames, typed_names};
 pub use user_function::{FUNCTION_PREFIX, FunctionAction, UserFunction, UserFunctions};
 pub use view::View;
 

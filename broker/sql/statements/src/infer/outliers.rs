@@ -15,8 +15,8 @@ use super::usage::has_wildcard;
 /// Chooses the types of such columns, and warns of those that the statement reads as text.
 pub(super) fn settle(schema: &mut Schema, topic: &str, statement: &Statement) -> Option<Notice> {
     let (mut typed, mut texts) = (None, BTreeSet::new());
-    schema.profile.forget_outliers(|name| {
-        let is_typed = typed.get_or_insert_with(|| typed_names(statement)).contains(&name.to_lowercase());
+    schema.profile.forget_outliers(|name, time| {
+        let is_typed = typed.get_or_insert_with(|| typed_names(statement)).contains(name, time);
         texts.extend((!is_typed).then(|| name.to_owned()));
         is_typed
     });
