@@ -53,7 +53,7 @@ impl Fixture {
     }
 
     /// Creates a topic of one partition with these values.
-    async fn fill(&self, topic: &str, values: &[&str]) {
+    pub(super) async fn fill(&self, topic: &str, values: &[&str]) {
         self.admin_client().await.create_topic(NewTopic::new(topic).partitions(1)).await.expect("a topic");
         send_all(&self.producer, values.iter().map(|value| ProducerRecord::to(topic).copy_value(value))).await;
     }
