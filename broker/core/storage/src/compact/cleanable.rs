@@ -116,10 +116,12 @@ fn largest_timestamp(segment: &Arc<Segment>) -> Result<i64> {
     }
 }
 
-/// The timestamp of a segment's first batch, if it has one.
+/// The timestamp of a segment's first batch, if it has one. Markers without one do not count.
 fn first_timestamp(segment: &Arc<Segment>) -> Result<Option<i64>> {
     let opened = OpenSegment::new(segment)?;
-    let first =
-        opened.walk(opened.position_after(0)?, |_, header| (!header.is_entry()).then_some(header.max_timestamp))?;
+    let first = opened.walk(opened.position_after(0)?, |_, header| {
+        let is_skipped = header.is_entry() || (header.is_control() && header.max_timestamp < 0);
+        (!is_skipped).then_some(header.max_timestamp)
+    })?;
     Ok(first.filter(|timestamp| *timestamp > 0))
 }

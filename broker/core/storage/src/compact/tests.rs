@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::Bytes;
-use leat_protocol::records::{BatchHeader, Compression};
+use leat_protocol::records::{BatchHeader, Compression, Marker, NO_TIMESTAMP, set_leader_epoch};
 
 use super::*;
 use crate::checkpoint::Checkpoint;
@@ -640,4 +640,19 @@ fn work_for_a_closed_log_does_not_change_the_next_log_in_its_directory() {
             break;
         }
     }
+}
+
+#[test]
+fn records_become_overdue_behind_a_marker_without_a_timestamp() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut log = create(&Env::default(), temp.path());
+    let mut marker = Marker { committed: true, coordinator_epoch: 0 }.batch(7, 0, NO_TIMESTAMP).unwrap().to_vec();
+    set_leader_epoch(&mut marker, 1);
+    log.append(&[marker.into()], NOW).unwrap();
+    put(&mut log, &[(NOW, Some("key"), None)]);
+    log.roll_segment(NOW).unwrap();
+    let config = Config { max_lag_ms: 500, ..eager_compaction_config() };
+    let limit = Limit { applied: u64::MAX, last_stable_offset: i64::MAX };
+    let is_overdue = |now_ms| log.reader().dirty_stats(&config, limit, now_ms).unwrap().overdue;
+    assert_eq!([NOW + 500, NOW + 501].map(is_overdue), [false, true]);
 }
