@@ -39,8 +39,11 @@ impl MarkerOrders {
         self.0.send_modify(|orders| drop(orders.insert(order.transactional_id.clone(), order)));
     }
 
-    pub(crate) fn topics(&self, id: &str) -> Vec<String> {
-        self.0.borrow().get(id).map(|order| order.topics.clone()).unwrap_or_default()
+    /// The ordered topics of a transaction. An order with others is left from an earlier one, whose
+    /// coordinator has moved, and is never released.
+    pub(crate) fn topics(&self, id: &str, is_written: impl Fn(&str) -> bool) -> Vec<String> {
+        let topics = self.0.borrow().get(id).map(|order| order.topics.clone());
+        topics.filter(|topics| topics.iter().all(|topic| is_written(topic))).unwrap_or_default()
     }
 
     pub(crate) async fn wait_for_release(&self, id: &str, index: u64) {
@@ -49,5 +52,18 @@ impl MarkerOrders {
 
     pub(crate) fn remove(&self, id: &str) {
         self.0.send_if_modified(|orders| orders.remove(id).is_some());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_abandoned_order_does_not_hold_the_next_transaction() {
+        let (orders, topics) = (MarkerOrders::default(), vec!["table".to_owned(), "stream".to_owned()]);
+        orders.set(MarkerOrder { transactional_id: "id".to_owned(), topics: topics.clone(), held_from: 1 });
+        assert_eq!(orders.topics("id", |_| true), topics);
+        assert!(orders.topics("id", |topic| topic == "stream").is_empty());
     }
 }

@@ -49,21 +49,21 @@ pub(super) async fn run(
     let mut in_flight = JoinSet::new();
     loop {
         tokio::select! {
-                    request = requests.recv() => {
-                        let Some(request) = request else { return };
-                        let (coordinators, coordinator) = (coordinators.clone(), coordinator.clone());
-                        in_flight.spawn_local(async move {
-                            let MarkerRequest { id, marker_request_id, producer, marker, check, partitions } = request;
-                            let write = MarkerWrite { producer, marker, check };
-                            let positions = write_all(&coordinators, &id, partitions.iter().collect(), write).await;
-        if let Some(coordinator) = coordinator.upgrade() {
-                                // The coordinator may have stopped.
-                                let _ = coordinator.send(Request::MarkersWritten { id, marker_request_id, positions });
-                            }
-                        });
+            request = requests.recv() => {
+                let Some(request) = request else { return };
+                let (coordinators, coordinator) = (coordinators.clone(), coordinator.clone());
+                in_flight.spawn_local(async move {
+                    let MarkerRequest { id, marker_request_id, producer, marker, check, partitions } = request;
+                    let write = MarkerWrite { producer, marker, check };
+                    let positions = write_all(&coordinators, &id, partitions.iter().collect(), write).await;
+                    if let Some(coordinator) = coordinator.upgrade() {
+                        // The coordinator may have stopped.
+                        let _ = coordinator.send(Request::MarkersWritten { id, marker_request_id, positions });
                     }
-                    Some(_) = in_flight.join_next() => {}
-                }
+                });
+            }
+            Some(_) = in_flight.join_next() => {}
+        }
     }
 }
 
@@ -77,8 +77,9 @@ async fn write_all(
     let (orders, mut in_flight, mut positions) =
         (&coordinators.server.marker_orders, FuturesUnordered::new(), Vec::new());
     let write_to = |partition| write_with_retry(coordinators, partition, write);
+    let topics = orders.topics(id, |topic| partitions.iter().any(|it| *it.0 == *topic));
     let in_order = async {
-        for (index, topic) in (0..).zip(orders.topics(id)).filter(|_| write.marker.committed) {
+        for (index, topic) in (0..).zip(topics).filter(|_| write.marker.committed) {
             orders.wait_for_release(id, index).await;
             in_flight.extend(partitions.extract_if(.., |it| *it.0 == *topic).map(write_to));
             while let Some(position) = in_flight.next().await {
