@@ -33,6 +33,7 @@ mod session;
 mod split;
 mod start_offsets;
 mod state;
+mod tail;
 mod topics;
 
 use std::collections::BTreeSet;

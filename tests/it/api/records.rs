@@ -77,6 +77,7 @@ fn records_are_produced_and_consumed() {
     deleted_offsets_and_topics_are_reported(api);
     a_sample_accounts_for_every_offset(api);
     reading_ends_behind_transaction_markers(api, &broker.bootstrap().to_string());
+    the_last_records_are_counted_without_markers(api);
     the_rest_proxy_has_confluents_responses(api);
 
     let lines = follow(api, "times", "from=latest&follow=true");
@@ -151,6 +152,17 @@ fn a_bad_line_stops_no_other(api: &Api) {
     assert_eq!(api.send("POST", "/v1/topics/strict/records", &numbered(0..10_001)).0, 413);
     assert_eq!(api.post("/v1/topics/missing/records", &json!({ "value": 1 })), Err(404));
     assert_eq!(api.get("/v1/topics/missing/records"), Err(404));
+}
+
+fn the_last_records_are_counted_without_markers(api: &Api) {
+    let script = "CREATE STREAM inserted (n INT) WITH (kafka_topic='inserted', value_format='JSON', partitions=2);";
+    let (status, text) =
+        api.send("POST", "/v1/sql", &(script.to_owned() + &"INSERT INTO inserted VALUES (1), (2);".repeat(3)));
+    assert_eq!(status, 200, "{text}");
+    for (count, offsets) in [(1, json!([4])), (2, json!([2, 4])), (9, json!([0, 2, 4]))] {
+        let records = consume(api, "inserted", &format!("partitions=0&from=-{count}")).records;
+        assert_eq!(column(&records, "offset"), offsets);
+    }
 }
 
 fn positions_cursors_and_commits_agree(api: &Api) {

@@ -3,7 +3,6 @@
 //! Without `--group` it joins no consumer group and leaves no state on the broker.
 
 mod group;
-mod tail;
 
 use crate::records::consume::{Printer, Style};
 use crate::records::decode::Decoder;
@@ -120,14 +119,17 @@ async fn consume(args: Args) -> Result<()> {
         Some(until) => Some(partitions::resolve(&consumer, &partitions, until).await?),
         None => None,
     };
-    consumer.assign(&partitions).await?;
-    match args.from {
+    let starts: Vec<_> = match args.from {
         // As an end, `-N` counts offsets, so the start must do the same.
-        Position::Last(count @ 1..=tail::RECORDS_MAX) if !matches!(until, Some(Position::Last(_))) => {
-            tail::seek(&consumer, &partitions, count).await?
+        Position::Last(count) if !matches!(until, Some(Position::Last(_))) => {
+            let latest = consumer.end_offsets(&partitions).await?;
+            let offsets = args.connection.consumer().await?.find_last_records(&latest, count).await?;
+            offsets.into_iter().map(|(partition, offset)| (partition, Start::Offset(offset))).collect()
         }
-        position => consumer.seek_all(start_position(position)).await?,
-    }
+        position => partitions.iter().map(|partition| (partition.clone(), start_position(position))).collect(),
+    };
+    consumer.assign(&partitions).await?;
+    consumer.seek_many(&starts).await?;
     let bounded = ends.is_some();
     printer.end_offsets = ends.into_iter().flatten().collect();
     printer.write_assigned(&consumer, bounded).await?;

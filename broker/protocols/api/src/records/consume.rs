@@ -41,7 +41,7 @@ pub(super) struct Parameters {
     #[schemars(pattern(r"^[0-9]+(,[0-9]+)*$"))]
     partitions: Option<String>,
     /// Where to start in each partition: `earliest` (the default), `latest` (the default with
-    /// `sample`), an offset, `-10` for the last ten offsets, `-1h`, `2013-01-15`,
+    /// `sample`), an offset, `-10` for the last ten records, `-1h`, `2013-01-15`,
     /// `2013-01-15T13:00Z`, `@` and epoch milliseconds, or partitions with offsets: `0:12,3:40`.
     from: Option<String>,
     /// The position before which to stop, resolved when the request starts. Without `follow` it is
@@ -100,10 +100,16 @@ pub(super) async fn handle(call: Call, parameters: Parameters, (): ()) -> Result
         Ok(bounds) => bounds,
         Err(error) => return Err(explain(&call, &topic, &indexes, error).await),
     };
-    let mut starts = match &cursor {
+    let mut starts = match (&cursor, &from) {
         // A partition that was added since is read from its beginning.
-        Some(cursor) => indexes.iter().map(|index| (*index, 0)).chain(cursor.offsets.iter().copied()).collect(),
-        None => from.resolve(&consumer, &bounds).await?,
+        (Some(cursor), _) => indexes.iter().map(|index| (*index, 0)).chain(cursor.offsets.iter().copied()).collect(),
+        // As an end, `-N` counts offsets, so the start must do the same.
+        (None, Position::Last(count)) if !matches!(until, Some(Position::Last(_))) => {
+            let ends = bounds.iter().map(|(partition, (_, latest))| (partition.clone(), *latest)).collect();
+            let search = build_consumer(&call, &parameters).await?.find_last_records(&ends, count.unsigned_abs());
+            Box::pin(search).await?.into_iter().map(|(partition, offset)| (partition.partition, offset)).collect()
+        }
+        (None, _) => from.resolve(&consumer, &bounds).await?,
     };
     if let (Position::Offset(offset), None) = (&from, &cursor)
         && bounds.values().any(|(_, latest)| offset <= latest)
