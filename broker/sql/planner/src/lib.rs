@@ -4,8 +4,8 @@
 //!   text --sql::parse--> statements --compile::compile--> actions and plans
 //! ```
 //!
-//! This crate does no I/O and reads no clock. It runs once per statement, never per row, so release
-//! builds barely optimize it: per-row code belongs in `leat-operators` or `leat-values`.
+//! This crate does no I/O and reads no clock. It runs once per statement, never per row: per-row
+//! code belongs in `leat-operators` or `leat-values`.
 
 #![forbid(unsafe_code)]
 
