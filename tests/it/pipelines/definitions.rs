@@ -32,3 +32,21 @@ async fn a_chain_of_readers_has_its_new_columns_and_its_dependencies_after_a_res
     sql.execute("DROP TABLE copied; DROP VIEW shown; DROP TABLE large; DROP TABLE parts;").await.expect("no readers");
     broker.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn readers_inherit_a_wider_type_that_leaves_their_plans_unchanged() {
+    if skip_unless_leat("readers_inherit_a_wider_type_that_leaves_their_plans_unchanged") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let script = "CREATE STREAM sizes (n SMALLINT) WITH (kafka_topic='sizes', value_format='JSON', partitions=1);
+        CREATE STREAM near AS SELECT * FROM sizes;
+        CREATE STREAM far AS SELECT * FROM near;
+        CREATE OR REPLACE STREAM sizes (n INT) WITH (kafka_topic='sizes', value_format='JSON', partitions=1);";
+    fixture.execute(script).await;
+    let sql = Sql::new(fixture.broker.http_addresses()[0].to_string());
+    for reader in ["near", "far"] {
+        expect_rows(&sql, &format!("DESCRIBE {reader};"), json!([["n", "INTEGER", "Value(0)"]])).await;
+    }
+    fixture.broker.stop();
+}

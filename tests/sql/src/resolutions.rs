@@ -77,8 +77,13 @@ fn an_import_needs_its_level_and_yields_to_a_replacement() {
         store(&mut image, "s", STREAM, Vec::new());
         let entry = start(&image).find("s").expect("a stream").clone();
         let (number, resolution) = (entry.statement.number, entry.encode_resolution().expect("a resolution").into());
-        let import =
-            Kind::StatementResolved(StatementResolved { name: "s".to_owned(), number, created_ms: 0, resolution });
+        let import = Kind::StatementResolved(StatementResolved {
+            name: "s".to_owned(),
+            number,
+            created_ms: 0,
+            resolution,
+            replaces: false,
+        });
         if is_replaced {
             store(&mut image, "s", &STREAM.replace("INT", "BIGINT"), Vec::new());
         }

@@ -518,12 +518,12 @@ impl Image {
         Ok(Outcome::Done)
     }
 
-    /// Has no effect if the statement was dropped, replaced or resolved meanwhile.
+    /// Has no effect if the statement was dropped or replaced meanwhile.
     fn resolve_statement(&mut self, record: &StatementResolved) -> Result<Outcome, RecordError> {
         self.check_resolution(&record.resolution)?;
         if let Some(statement) = self.statements.get_mut(&record.name)
             && (statement.number, statement.created_ms) == (record.number, record.created_ms)
-            && statement.resolution.is_empty()
+            && (record.replaces || statement.resolution.is_empty())
         {
             Arc::make_mut(statement).resolution = record.resolution.to_vec().into();
         }

@@ -207,7 +207,7 @@ pub enum Kind {
     /// A savepoint is dropped.
     #[prost(message, tag = "38")]
     SavepointDropped(SavepointDropped),
-    /// A statement that was stored as text gets its resolution.
+    /// An existing statement gets a resolution.
     #[prost(message, tag = "39")]
     StatementResolved(StatementResolved),
     /// A user's credential is set.

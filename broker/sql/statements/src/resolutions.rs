@@ -2,11 +2,12 @@
 //! statement from below feature level 6.
 
 use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use leat_metadata::record::StatementResolved;
-use leat_metadata::{Image, Kind, RESOLUTION_BYTES_MAX, RESOLUTIONS_LEVEL, Record};
+use leat_metadata::{Image, Kind, RESOLUTION_BYTES_MAX, RESOLUTIONS_LEVEL, Record, Statement};
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
 use crate::Failure;
@@ -22,24 +23,39 @@ pub(super) fn encode(image: &Image, catalog: &Catalog, number: u64) -> Vec<u8> {
 }
 
 /// Gives the statements of one commit their resolutions, from the catalog that all its records lead to.
-pub(super) fn attach(pipelines: &Pipelines, records: &mut [Record]) {
+/// Adds a record for each reader of which only the definition changes.
+pub(super) fn attach(pipelines: &Pipelines, records: &mut Vec<Record>) {
     let current = pipelines.server.image();
-    let (mut image, mut unresolved) = (Image::clone(&current), Vec::new());
-    for record in records {
+    let (mut image, mut stored) = (Image::clone(&current), Vec::new());
+    for record in &mut *records {
         if image.apply(record).is_ok()
             && let Some(Kind::StatementStored(record)) = &mut record.kind
-            && let Some(statement) = image.statement(&record.name).filter(|it| it.resolution.is_empty())
+            && let Some(statement) = image.statement(&record.name)
         {
-            unresolved.push((statement.number, record));
+            stored.push((statement.number, record));
         }
     }
-    if unresolved.is_empty() || image.level() < RESOLUTIONS_LEVEL {
+    if stored.is_empty() || image.level() < RESOLUTIONS_LEVEL {
         return;
     }
-    let catalog = pipelines.catalog(&current).with_statements(image.statements().cloned().collect(), &|_| {});
-    for (number, record) in unresolved {
-        record.resolution = encode(&image, &catalog, number).into();
+    let (before, mut readers) = (pipelines.catalog(&current), BTreeMap::new());
+    let after = before.with_statements(image.statements().cloned().collect(), &|_| {});
+    for (number, record) in stored {
+        if record.resolution.is_empty() {
+            record.resolution = encode(&image, &after, number).into();
+        }
+        readers
+            .extend(before.redefined_dependents(&record.name, &after).into_iter().map(|it| (it.statement.number, it)));
     }
+    for reader in readers.values() {
+        let record = resolved(&reader.statement, reader.encode_resolution().unwrap_or_default());
+        records.push(Kind::StatementResolved(StatementResolved { replaces: true, ..record }).into());
+    }
+}
+
+fn resolved(statement: &Statement, resolution: Vec<u8>) -> StatementResolved {
+    let (name, number, created_ms) = (statement.name.clone(), statement.number, statement.created_ms);
+    StatementResolved { name, number, created_ms, resolution: resolution.into(), replaces: false }
 }
 
 /// On the metadata leader, stores the missing resolutions. Runs until the broker stops.
@@ -78,11 +94,7 @@ async fn import_batch(pipelines: &Pipelines, image: &Arc<Image>) -> Result<(), F
             continue;
         }
         bytes += resolution.len();
-        let (name, number, created_ms) = (statement.name.clone(), statement.number, statement.created_ms);
-        records.push(
-            Kind::StatementResolved(StatementResolved { name, number, created_ms, resolution: resolution.into() })
-                .into(),
-        );
+        records.push(Kind::StatementResolved(resolved(statement, resolution)).into());
         if bytes >= RESOLUTION_BYTES_MAX {
             break;
         }

@@ -68,7 +68,7 @@ pub struct StatementStored {
     pub resolution: Bytes,
 }
 
-/// A statement that was stored as text gets its resolution. From feature level 6.
+/// An existing statement gets a resolution. From feature level 6.
 #[derive(Clone, PartialEq, Message)]
 pub struct StatementResolved {
     /// Its name.
@@ -83,6 +83,9 @@ pub struct StatementResolved {
     /// See [`crate::Statement::resolution`].
     #[prost(bytes = "bytes", tag = "4")]
     pub resolution: Bytes,
+    /// It also takes the place of an existing resolution, because a source has changed.
+    #[prost(bool, tag = "5")]
+    pub replaces: bool,
 }
 
 /// The topics of a pipeline, by their ids: 16 bytes each.

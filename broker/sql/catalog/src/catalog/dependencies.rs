@@ -64,6 +64,25 @@ impl Catalog {
         self.with_recompiled_dependents(replacement, Some(replacement))
     }
 
+    /// The dependents of a name that inherit another definition in `after`, but keep their statements
+    /// and their plans: `SMALLINT` and `INT`, for example, are computed alike.
+    pub fn redefined_dependents(&self, name: &str, after: &Catalog) -> Vec<CatalogEntry> {
+        let entries = [self, after].map(|catalog| catalog.entries.iter().find(|it| it.statement.name == name));
+        let [Some(old), Some(new)] = entries else { return Vec::new() };
+        if old.definition() == new.definition() {
+            return Vec::new();
+        }
+        let (before, mut after) = (self.before_change(&old.statement), after.before_change(&new.statement));
+        after.entries.retain(|new| {
+            before.by_number(new.statement.number).is_some_and(|old| {
+                old.statement.created_ms == new.statement.created_ms
+                    && matches!((old.recompiled_plan(), new.recompiled_plan()), (Ok(Some(old)), Ok(Some(new))) if old == new)
+                    && old.definition() != new.definition()
+            })
+        });
+        after.entries
+    }
+
     fn with_recompiled_dependents(&self, target: &Statement, replacement: Option<&Statement>) -> Catalog {
         let dependents = BTreeSet::from_iter(self.dependents(target).iter().map(|it| it.statement.number));
         let statements = self.entries.iter().map(|CatalogEntry { statement, .. }| match replacement {
