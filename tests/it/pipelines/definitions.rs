@@ -50,3 +50,21 @@ async fn readers_inherit_a_wider_type_that_leaves_their_plans_unchanged() {
     }
     fixture.broker.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_common_table_that_is_read_protects_its_source() {
+    if skip_unless_leat("only_a_common_table_that_is_read_protects_its_source") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let script = "CREATE TABLE kept (n INT); CREATE TABLE spare (n INT);
+        CREATE VIEW shown AS WITH a AS (SELECT * FROM kept), b AS (SELECT * FROM spare), c AS (SELECT * FROM b),
+            d AS (SELECT * FROM a) SELECT * FROM d;
+        DROP TABLE spare;
+        SELECT * FROM shown;";
+    fixture.execute(script).await;
+    let mut sql = Sql::new(fixture.broker.http_addresses()[0].to_string());
+    let error = sql.execute("DROP TABLE kept;").await.expect_err("a reader").to_string();
+    assert!(error.contains("shown reads kept"), "{error}");
+    fixture.broker.stop();
+}

@@ -18,7 +18,7 @@ pub fn source_names(statement: &Statement) -> Vec<Identifier> {
         Some(text) => Identifier { text, quoted: true, ..name.clone() },
         None => name.clone(),
     };
-    parsed.iter().flat_map(|it| it.kind.source_names()).map(resolve).collect()
+    parsed.iter().flat_map(|it| it.kind.used_source_names()).map(resolve).collect()
 }
 
 /// The statements that the text or the plan of a statement names. The text need not compile.

@@ -15,7 +15,15 @@ impl StatementKind {
 
     /// The names whose columns the statement needs, without those that its `WITH` clauses define.
     pub fn source_names(&self) -> Vec<&Identifier> {
-        let mut collector = NameCollector::default();
+        self.collect_names(NameCollector::default())
+    }
+
+    /// Like [`StatementKind::source_names`], without the names in common tables that nothing reads.
+    pub fn used_source_names(&self) -> Vec<&Identifier> {
+        self.collect_names(NameCollector { skips_unused: true, ..NameCollector::default() })
+    }
+
+    fn collect_names<'a>(&'a self, mut collector: NameCollector<'a>) -> Vec<&'a Identifier> {
         match self {
             StatementKind::Select(query) => collector.query(query),
             StatementKind::CreateAs(create) => collector.query(&create.query),
@@ -28,7 +36,7 @@ impl StatementKind {
             | StatementKind::Describe { name, .. }
             | StatementKind::ShowCreate { name, is_stream: true } => collector.names.push(name),
             StatementKind::AssertRow(assert) => collector.names.push(&assert.source),
-            StatementKind::Explain(statement) => return statement.kind.source_names(),
+            StatementKind::Explain(statement) => return statement.kind.collect_names(collector),
             _ => {}
         }
         collector.names
@@ -63,8 +71,9 @@ struct NameCollector<'a> {
     names: Vec<&'a Identifier>,
     exprs: Vec<&'a Expr>,
     time_columns: Vec<&'a Identifier>,
-    /// The common tables that are in scope.
-    common_tables: Vec<&'a Identifier>,
+    /// The common tables that are in scope, each with the names that count once it is read.
+    common_tables: Vec<(&'a Identifier, Vec<&'a Identifier>)>,
+    skips_unused: bool,
 }
 
 impl<'a> NameCollector<'a> {
@@ -84,9 +93,14 @@ impl<'a> NameCollector<'a> {
         self.time_columns.extend(query.window.iter().flat_map(|window| &window.descriptor));
         let outer_count = self.common_tables.len();
         for table in &query.with {
-            self.common_tables.extend(table.is_recursive.then_some(&table.name));
+            self.common_tables.extend(table.is_recursive.then_some((&table.name, Vec::new())));
+            let first = self.names.len();
             self.query(&table.query);
-            self.common_tables.push(&table.name);
+            let mut names = if self.skips_unused { self.names.split_off(first) } else { Vec::new() };
+            // Duplicates would multiply in a chain of common tables.
+            names.sort_by_key(|name| std::ptr::from_ref(*name));
+            names.dedup_by(|a, b| std::ptr::eq(*a, *b));
+            self.common_tables.push((&table.name, names));
         }
         if let Some(from) = &query.from {
             self.tables(from, query);
@@ -104,7 +118,11 @@ impl<'a> NameCollector<'a> {
     fn table(&mut self, table: &'a TableReference, query: &Query) {
         match &table.kind {
             TableKind::Named(name, _)
-                if name.schema.is_none() && self.common_tables.iter().any(|common| name.matches(&common.text)) => {}
+                if name.schema.is_none() && self.common_tables.iter().any(|(common, _)| name.matches(&common.text)) =>
+            {
+                let tables = self.common_tables.iter().filter(|(common, _)| name.matches(&common.text));
+                self.names.extend(tables.flat_map(|(_, names)| names.iter().copied()));
+            }
             TableKind::Named(name, _) => self.names.push(name),
             TableKind::Subquery(subquery) | TableKind::Lateral(subquery) => self.operand(subquery, query),
             TableKind::Window(input, window) => {
