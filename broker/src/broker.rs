@@ -117,7 +117,7 @@ impl Broker {
         // Before any port opens: a broker can wait for its cluster indefinitely.
         let exposures = exposure::assess(&config, None);
         exposures.iter().for_each(exposure::Exposure::log);
-        let has_older_data = upgrade::check_peers(&env, &directory, &config)?;
+        let older_level = upgrade::check_peers(&env, &directory, &config)?;
         let (sockets, advertised) = listeners::bind(&config)?;
         let addresses: Vec<SocketAddr> = sockets.iter().map(|bound| bound.address).collect();
         if addresses.is_empty() {
@@ -150,6 +150,8 @@ impl Broker {
             IncarnationHistory::load(&env, &directory, &mut hard_states.lock())?;
         let (last_address, known_peer_count) = (incarnations.address.clone(), incarnations.peers.len());
         let local = peer_listener.local_node(&config, &cluster_id, &bootstrap, IncarnationTracker::new(incarnations));
+        // Handshakes need this before a leader has confirmed which entries are committed.
+        local.cluster_level.store(older_level.unwrap_or(0), Ordering::Relaxed);
         if !last_address.is_empty() && last_address != local.address {
             duplicate::probe(&local, &last_address)?;
         }
@@ -176,7 +178,7 @@ impl Broker {
             store,
             strays: strays.clone(),
             shard_count,
-            has_older_data,
+            has_older_data: older_level.is_some(),
         });
         chunk_source::install(&server);
         if is_stored {

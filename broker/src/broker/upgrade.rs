@@ -12,18 +12,18 @@ use leat_storage::Env;
 
 use super::Broker;
 
-/// Fails if the data directory needs an upgrade while older brokers run. Changes nothing.
-/// Returns whether it needs one that a peer may complete first.
-pub(super) fn check_peers(env: &Env, directory: &Path, config: &Config) -> Result<bool, Error> {
+/// Fails if a clustered broker's data needs an upgrade while older brokers run. Changes nothing.
+/// Returns the level of such data.
+pub(super) fn check_peers(env: &Env, directory: &Path, config: &Config) -> Result<Option<u32>, Error> {
     // Later steps report or repair metadata that cannot be read.
     if config.leat_peer_listen.is_some()
         && let Ok((cluster_id, image)) = recovery::stored_image(env, directory)
         && image.needs_upgrade()
     {
         older_release::check(config, &cluster_id, &image)?;
-        return Ok(true);
+        return Ok(Some(image.level()));
     }
-    Ok(false)
+    Ok(None)
 }
 
 impl Broker {
@@ -32,6 +32,12 @@ impl Broker {
         let (server, old_image) = (&self.server, self.server.image());
         if !old_image.needs_upgrade() {
             return Ok(());
+        }
+        // A handshake admits a peer while neither side knows the level, as after the loss of a disk.
+        if server.peers.is_clustered()
+            && let Some(error) = older_release::find(&server.peers.local, &old_image)?
+        {
+            return Err(Error::Failed(error.to_string()));
         }
         server.has_older_data.store(true, Ordering::Release);
         let mut outcomes = self.until_committed(|| server.commit_records(old_image.plan_upgrade()))?;

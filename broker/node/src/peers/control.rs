@@ -6,6 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use leat_metadata::LevelError;
 use leat_storage::GroupId;
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
@@ -75,7 +76,14 @@ async fn rediscover(peers: &Peers, unreachable_node: i32, unreachable_address: &
     let live_addresses: Vec<String> = peers.alive().keys().filter_map(|&node| peers.address(node)).collect();
     let seeds = peers.local.seeds.iter().filter(|seed| **seed != peers.local.address && !live_addresses.contains(seed));
     let queries = seeds.filter(|seed| *seed != unreachable_address).chain([unreachable_address]).map(async |seed| {
-        if let Ok((_, handshake_response)) = handshake::connect(seed, &peers.local, Purpose::Query, 0).await
+        let connected = handshake::connect(seed, &peers.local, Purpose::Query, 0).await;
+        // The new address of a rejected broker is not adopted, so no control link reports it.
+        if let Some(error) = connected.as_ref().err().and_then(|error| error.get_ref()?.downcast_ref::<LevelError>())
+            && seed != unreachable_address
+        {
+            tracing::warn!(address = %seed, %error, "cannot join a broker");
+        }
+        if let Ok((_, handshake_response)) = connected
             && handshake_response.cluster_id == peers.local.cluster_id
         {
             // A live broker has reported its own address. It also responds under another broker's

@@ -232,7 +232,7 @@ impl Server {
         self.peers.set_broker_modes(&image);
         self.metrics.broker_mode.set(image.broker_mode(self.node_id) as i64);
         self.quotas.update(&image);
-        self.peers.local.cluster_level.store(image.level(), Ordering::Relaxed);
+        self.peers.local.cluster_level.fetch_max(image.level(), Ordering::Relaxed);
         if let Some(journal) = self.env.journal().filter(|_| image.level() >= leat_metadata::JOURNAL_LEVEL) {
             journal.enable();
         }
