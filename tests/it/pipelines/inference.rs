@@ -508,9 +508,10 @@ async fn an_outlier_neither_falsifies_a_computation_nor_fails_a_query_of_text() 
         assert_eq!(rows, expected, "{query}");
         assert!(notices.contains("another type than the rest"), "{query}: {notices}");
     }
-    let computation = "SELECT SUM(n) FROM odd WHERE at > '2024-05-06T11:00:00Z'";
-    let error = error_of(sql, computation).await;
-    assert!(error.contains("offset 20"), "{error}");
-    assert_eq!(run(sql, &format!("SET 'on.error' = 'skip'; {computation}")).await.0, json!([[40]]));
+    let computation = "SELECT SUM(n) AS total FROM odd WHERE at > '2024-05-06T11:00:00Z'";
+    assert_eq!(run(sql, computation).await.0, json!([[40]]));
+    assert_eq!(run(sql, "SELECT SUM(n), MAX(n) FROM odd").await.0, json!([[40, "n/a"]]));
+    sql.execute(&format!("CREATE MATERIALIZED VIEW total AS {computation}")).await.expect("a view");
+    expect_rows(sql, "SELECT * FROM total;", json!([[40]])).await;
     fixture.stop();
 }

@@ -1,5 +1,5 @@
 //! Infers the types of keys and values from a sample. The readers accept every sampled value of a
-//! column as the type that is inferred for it, without losing digits, except for forgotten outliers.
+//! column as the type that is inferred for it, without losing digits.
 
 mod declared;
 mod shape;
@@ -161,13 +161,18 @@ impl ValueProfile {
         if self.misfit_counts.contains_key(name) { Some(&LogicalType::String) } else { self.declared.get(name) }
     }
 
-    /// Calls `forgets` for each field that is a string only because of a few values, with its name and
-    /// its first timestamp. If that returns true, the field gets the type of the other values.
-    pub fn forget_outliers(&mut self, mut forgets: impl FnMut(&str, Option<&str>) -> bool) {
-        self.misfit_counts.retain(|name, count| {
-            !self.fields.get(name).is_some_and(|it| it.are_outliers(*count) && forgets(name, it.first_time.as_deref()))
+    /// The columns with outliers, each with the type that it would have without them.
+    pub fn usual_types(&self) -> Vec<(String, LogicalType)> {
+        let mut usual = self.fields.clone();
+        usual.forget_outliers();
+        let changed = usual.iter().filter_map(|(name, shape)| {
+            let usual = match self.declared.get(name) {
+                Some(declared) => shape.are_outliers(*self.misfit_counts.get(name)?).then(|| declared.clone()),
+                None => (shape.data_type() != self.fields.get(name)?.data_type()).then(|| shape.logical_type()),
+            };
+            Some((name.clone(), usual?))
         });
-        self.fields.forget_outliers(&mut |name, time| !self.declared.contains_key(name) && forgets(name, time));
+        changed.collect()
     }
 
     /// The columns whose records may not all be in one form, each with a type that only some declare.

@@ -87,8 +87,6 @@ pub(super) struct Shape {
     /// The number of values other than null, and that of each of the [`FAMILIES`].
     value_count: u32,
     family_counts: [u32; FAMILIES.len()],
-    /// An example of how timestamps are written.
-    pub(super) first_time: Option<Box<str>>,
     digits: Digits,
     element: Option<Box<Shape>>,
     fields: Fields,
@@ -111,9 +109,6 @@ impl Shape {
         };
         self.kinds |= kind;
         self.value_count += 1;
-        if kind & (TIMESTAMP | TIMESTAMP_MICROS) != 0 {
-            self.first_time.get_or_insert_with(|| json.trim_matches('"').into());
-        }
         if let Some(family) = FAMILIES.iter().position(|family| family & kind != 0) {
             self.family_counts[family] += 1;
         }
@@ -124,18 +119,15 @@ impl Shape {
         count <= (self.value_count / 100).max(u32::from(self.value_count >= 10))
     }
 
-    fn forget_outliers(&mut self, name: &str, forgets: &mut dyn FnMut(&str, Option<&str>) -> bool) {
+    fn forget_outliers(&mut self) {
         let is_dominant = |&count: &u32| count > 0 && self.are_outliers(self.value_count - count);
         if let Some(family) = self.family_counts.iter().position(is_dominant) {
-            let usual = self.kinds & (FAMILIES[family] | self.declared_kinds);
-            if usual != self.kinds && forgets(name, self.first_time.as_deref()) {
-                self.kinds = usual;
-            }
+            self.kinds &= FAMILIES[family] | self.declared_kinds;
         }
         if let Some(element) = &mut self.element {
-            element.forget_outliers(name, forgets);
+            element.forget_outliers();
         }
-        self.fields.forget_outliers(forgets);
+        self.fields.forget_outliers();
     }
 
     fn observe_elements(&mut self, json: &str, depth: usize) -> Option<()> {
@@ -291,9 +283,9 @@ impl Fields {
         }
     }
 
-    /// Keeps, at all depths, only the kinds that nearly all values have, in the fields that `forgets` selects.
-    pub(super) fn forget_outliers(&mut self, forgets: &mut dyn FnMut(&str, Option<&str>) -> bool) {
-        self.shapes.iter_mut().for_each(|(name, shape)| shape.forget_outliers(name, forgets));
+    /// Keeps, at all depths, only the kinds that nearly all values have, if there are such.
+    pub(super) fn forget_outliers(&mut self) {
+        self.shapes.iter_mut().for_each(|(_, shape)| shape.forget_outliers());
     }
 
     /// Most objects have their members in the same order, so `position` usually saves the lookup.

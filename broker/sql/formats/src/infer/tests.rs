@@ -124,7 +124,7 @@ fn a_declared_type_changes_only_for_what_contradicts_it() {
 }
 
 #[test]
-fn outliers_do_not_change_a_type() {
+fn outliers_do_not_change_the_usual_type() {
     let (date, declared) = (r#""2025-01-15""#, r#""columns":{"a":"TINYINT"}"#);
     for (header, (usual, usual_count), (odd, odd_count), expected) in [
         ("", (date, 9), (r#""""#, 1), "DATE"),
@@ -143,9 +143,9 @@ fn outliers_do_not_change_a_type() {
         for value in [vec![odd; odd_count], vec![usual; usual_count]].concat() {
             profile.observe(format!(r#"{{"a":{value}}}"#).as_bytes());
         }
-        profile.forget_outliers(|_, _| true);
         let ValueSchema::Objects(fields) = profile.schema() else { panic!("no objects") };
         let inferred = profile.declared_type("a").map_or_else(|| fields[0].1.to_string(), |it| it.to_string());
+        let inferred = profile.usual_types().pop().map_or(inferred, |it| it.1.to_string());
         assert_eq!(inferred, expected, "{usual_count} of {usual}, {odd_count} of {odd}");
     }
 }

@@ -57,7 +57,6 @@ pub mod system;
 mod temporal;
 mod time;
 mod to_sql;
-mod typed_names;
 mod typer;
 mod user_function;
 mod view;
@@ -71,7 +70,7 @@ pub(crate) use call::is_listed_function;
 pub use catalog::{
     Bound, COUNTS_COLUMNS, COUNTS_SUFFIX, Catalog, Definition, DefinitionColumn, Dialect, SourceKind, is_hidden_column,
 };
-pub use coercion::{Coercion, nanosecond_settings};
+pub use coercion::{Coercion, USUAL_TYPES_SETTING, nanosecond_settings};
 pub use connector::{ConnectorDefinition, TABLE_OPTIONS};
 pub use constraint::Constraint;
 pub use context::StatementTime;
@@ -99,7 +98,6 @@ pub use session::{
 };
 pub use statement::compile;
 pub use system::{ClientInfo, CursorInfo, ParameterChange, StatementInfo};
-pub use typed_names::{TypedNames, typed_names};
 pub use user_function::{FUNCTION_PREFIX, FunctionAction, UserFunction, UserFunctions};
 pub use view::View;
 

@@ -51,13 +51,6 @@ impl Query {
         collector.exprs
     }
 
-    /// The columns that its windows name as their time, at any depth.
-    pub(crate) fn time_columns(&self) -> Vec<&Identifier> {
-        let mut collector = NameCollector::default();
-        collector.query(self);
-        collector.time_columns
-    }
-
     /// Like [`StatementKind::source_names`], for a query.
     pub(crate) fn source_names(&self) -> Vec<&Identifier> {
         let mut collector = NameCollector::default();
@@ -70,7 +63,6 @@ impl Query {
 struct NameCollector<'a> {
     names: Vec<&'a Identifier>,
     exprs: Vec<&'a Expr>,
-    time_columns: Vec<&'a Identifier>,
     /// The common tables that are in scope, each with the names that count once it is read.
     common_tables: Vec<(&'a Identifier, Vec<&'a Identifier>)>,
     skips_unused: bool,
@@ -90,7 +82,6 @@ impl<'a> NameCollector<'a> {
         if let GroupByExpr::Expressions(keys, _) = &select.group_by {
             self.exprs.extend(keys);
         }
-        self.time_columns.extend(query.window.iter().flat_map(|window| &window.descriptor));
         let outer_count = self.common_tables.len();
         for table in &query.with {
             self.common_tables.extend(table.is_recursive.then_some((&table.name, Vec::new())));
@@ -125,10 +116,7 @@ impl<'a> NameCollector<'a> {
             }
             TableKind::Named(name, _) => self.names.push(name),
             TableKind::Subquery(subquery) | TableKind::Lateral(subquery) => self.operand(subquery, query),
-            TableKind::Window(input, window) => {
-                self.time_columns.extend(&window.descriptor);
-                self.table(input, query);
-            }
+            TableKind::Window(input, _) => self.table(input, query),
             TableKind::MatchRecognize(input, clause) => {
                 self.exprs.extend(clause.expressions());
                 self.table(input, query);

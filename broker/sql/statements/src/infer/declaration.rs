@@ -190,7 +190,7 @@ pub(crate) async fn add_columns(
     let (name, topic) = (&source.name, &source.topic);
     let mut inferred = if cx.can_infer() { Usage::Declaration.schema_of(cx, topic).await? } else { None };
     if let Some(InferredSchema { schema, notices }) = &mut inferred {
-        notices.extend(super::outliers::settle(schema, topic, statement));
+        notices.extend(super::outliers::warning(schema, topic, &Usage::Declaration, false));
     }
     let reason = match inferred.filter(|inferred| inferred.schema.values != ValueSchema::Empty) {
         None if !cx.can_infer() => "inferring them needs rules version 3".to_owned(),

@@ -1,39 +1,39 @@
-//! Columns with a few values of another type. A statement that computes with one gets its usual type,
-//! and rejects those few records. Any other reads it as text, and so loses no record.
+//! Sampled columns with a few values of another type. They are strings, so that no record is lost.
 
-use std::collections::BTreeSet;
-
-use leat_planner::compile::typed_names;
+use leat_planner::compile::Corrections;
 use leat_planner::notice::{Code, Notice};
-use leat_planner::sql::{Statement, StatementKind, has_word, quote_identifier};
+use leat_planner::sql::{has_word, quote_identifier};
 use leat_values::expr::shorten;
+use serde_json::Value as Json;
 
+use super::Context;
 use super::absent_columns::list;
 use super::sample::Schema;
-use super::usage::has_wildcard;
+use super::usage::Usage;
 
-/// Chooses the types of such columns, and warns of those that the statement reads as text.
-pub(super) fn settle(schema: &mut Schema, topic: &str, statement: &Statement) -> Option<Notice> {
-    let (mut typed, mut texts) = (None, BTreeSet::new());
-    schema.profile.forget_outliers(|name, time| {
-        let is_typed = typed.get_or_insert_with(|| typed_names(statement)).contains(name, time);
-        texts.extend((!is_typed).then(|| name.to_owned()));
-        is_typed
-    });
-    // Most topics have no outliers.
-    typed?;
-    schema.values = schema.profile.schema();
-    let text = statement.text.to_lowercase();
-    let lists_columns = matches!(
-        statement.kind,
-        StatementKind::Define(_) | StatementKind::Describe { .. } | StatementKind::ShowCreate { .. }
-    );
-    texts.retain(|name| lists_columns || has_wildcard(&text) || has_word(&text, name));
-    texts.first()?;
+/// The setting is stored in the metadata.
+const SETTING_BYTES_MAX: usize = 64 << 10;
+
+/// The value of [`leat_planner::compile::USUAL_TYPES_SETTING`], if a stream gets one.
+pub(super) fn setting(cx: Context<'_>, schema: &Schema) -> Option<String> {
+    let types = schema.profile.usual_types();
+    types.first().filter(|_| Corrections::of(cx.settings).coerces_inferred_columns)?;
+    let object: Json = types.into_iter().map(|(name, usual)| (name, usual.to_string())).collect();
+    Some(object.to_string()).filter(|text| text.len() <= SETTING_BYTES_MAX)
+}
+
+/// Names those that a statement uses. With `converts`, their stream has the [`setting`].
+pub(super) fn warning(schema: &Schema, topic: &str, usage: &Usage, converts: bool) -> Option<Notice> {
+    let mut types = schema.profile.usual_types();
+    if let Usage::Query { text, has_wildcard: false } = usage {
+        types.retain(|(name, _)| has_word(text, name));
+    }
+    types.first()?;
+    let effect = if converts { " Those few count as null where they are converted implicitly." } else { "" };
     let message = format!(
-        "in topic {topic}, a few values of {} have another type than the rest, so all are read and ordered as \
-         STRING here. TRY_CAST converts the rest, and CREATE STREAM can declare the type.",
-        list(texts.iter().map(|name| quote_identifier(&shorten(name))))
+        "in topic {topic}, a few values of {} have another type than the rest, so all are returned and sorted as \
+         STRING.{effect} Use TRY_CAST, or declare the type with CREATE STREAM.",
+        list(types.iter().map(|(name, _)| quote_identifier(&shorten(name))))
     );
     Some(Notice::warning(Code::InferredColumns, message))
 }

@@ -7,7 +7,7 @@ use leat_config::Overrides;
 use leat_formats::infer::ValueSchema;
 use leat_metadata::{ErrorKind, QUALIFIED_NAMES_LEVEL};
 use leat_planner::compile::{
-    ALIAS_PREFIX, Action, Aliases, Definition, FUNCTION_PREFIX, TYPE_ORIGIN_SETTING, TypeOrigin,
+    ALIAS_PREFIX, Action, Aliases, Definition, FUNCTION_PREFIX, TYPE_ORIGIN_SETTING, TypeOrigin, USUAL_TYPES_SETTING,
 };
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Identifier, Statement, StatementKind};
@@ -36,6 +36,8 @@ struct InferredStream {
     text: String,
     definition: Definition,
     extent: Extent,
+    /// See [`USUAL_TYPES_SETTING`].
+    usual_types: Option<String>,
     /// What the client has to know about the columns.
     notices: Vec<Notice>,
 }
@@ -49,11 +51,11 @@ impl UndeclaredTopics {
     ) -> Result<UndeclaredTopics, ScriptError> {
         let mut streams = Vec::new();
         for topic in undeclared_topics(cx, catalog, statement)? {
-            streams.extend(InferredStream::new(cx, &topic, &Usage::of(statement), Some(statement)).await?);
+            streams.extend(InferredStream::new(cx, &topic, &Usage::of(statement)).await?);
         }
         for stored in stored_streams::to_infer_again(cx, catalog, statement) {
             // The stored columns are better than none.
-            let stream = match InferredStream::new(cx, &stored.topic, &Usage::of(statement), Some(statement)).await {
+            let stream = match InferredStream::new(cx, &stored.topic, &Usage::of(statement)).await {
                 Err(ScriptError::Failed(_)) => None,
                 stream => stream?.filter(|stream| stream.origin().is_some()),
             };
@@ -64,9 +66,7 @@ impl UndeclaredTopics {
         }
         if streams.iter().any(|stream| !stream.extent.is_whole) && names_unknown_column(cx, catalog, statement) {
             for stream in streams.iter_mut().filter(|stream| !stream.extent.is_whole) {
-                if let Some(scanned) =
-                    InferredStream::new(cx, &stream.definition.topic, &Usage::UnknownColumn, Some(statement)).await?
-                {
+                if let Some(scanned) = InferredStream::new(cx, &stream.definition.topic, &Usage::UnknownColumn).await? {
                     *stream = scanned.named_like(&stream.definition);
                     Arc::make_mut(catalog).definitions.put(stream.definition.clone());
                 }
@@ -153,13 +153,8 @@ impl InferredStream {
     }
 
     /// `None` if the topic has been deleted meanwhile.
-    async fn new(
-        cx: Context<'_>,
-        topic: &str,
-        usage: &Usage,
-        reader: Option<&Statement>,
-    ) -> Result<Option<InferredStream>, ScriptError> {
-        let Some(InferredSchema { mut schema, mut notices }) = usage.schema_of(cx, topic).await? else {
+    async fn new(cx: Context<'_>, topic: &str, usage: &Usage) -> Result<Option<InferredStream>, ScriptError> {
+        let Some(InferredSchema { schema, mut notices }) = usage.schema_of(cx, topic).await? else {
             return Ok(None);
         };
         if !matches!(schema.values, ValueSchema::Objects(_))
@@ -168,9 +163,10 @@ impl InferredStream {
             let (mut definition, extent) = (compile_registered(cx, &statement).await?, schema.extent);
             types.apply_to(&mut definition);
             notices.extend(types.notice(topic));
-            return Ok(Some(InferredStream { text: statement.text, definition, extent, notices }));
+            return Ok(Some(InferredStream { text: statement.text, definition, extent, notices, usual_types: None }));
         }
-        notices.extend(reader.and_then(|reader| super::outliers::settle(&mut schema, topic, reader)));
+        let usual_types = super::outliers::setting(cx, &schema);
+        notices.extend(super::outliers::warning(&schema, topic, usage, usual_types.is_some()));
         let name = sql::quote_identifier(topic);
         let bare =
             declaration::parse(&format!("CREATE STREAM {name} WITH (kafka_topic='{topic}', dialect='standard')"))?;
@@ -192,8 +188,14 @@ impl InferredStream {
         };
         notices.extend(notice.or_else(|| is_empty.then(empty_notice)));
         let origin = if schema.profile.has_declared_types() { TypeOrigin::Header } else { TypeOrigin::Statement };
+        let mut settings = cx.settings.clone();
+        settings::set(&mut settings, USUAL_TYPES_SETTING, usual_types.as_ref());
         Ok(Some(InferredStream {
-            definition: Definition { type_origin: origin, ..compile(cx, &statement)? },
+            usual_types,
+            definition: Definition {
+                type_origin: origin,
+                ..compile(Context { settings: &settings, ..cx }, &statement)?
+            },
             text: statement.text,
             extent: schema.extent,
             notices,
@@ -208,7 +210,9 @@ impl InferredStream {
 
     fn can_share(&self, stored: &CatalogEntry) -> bool {
         let has_name = stored.is_inferred() && stored.statement.name == self.definition.name;
-        (has_name || stored.is_private()) && stored.statement.text == self.text
+        (has_name || stored.is_private())
+            && stored.statement.text == self.text
+            && stored.statement.settings.get(USUAL_TYPES_SETTING) == self.usual_types.as_ref()
     }
 
     /// Returns the name that it is stored under.
@@ -234,6 +238,7 @@ impl InferredStream {
         let name = &definition.name.clone();
         cx.authorizer.authorize(catalog, &define(definition))?;
         let owner = cx.authorizer.owner();
+        settings::set(&mut settings, USUAL_TYPES_SETTING, self.usual_types.as_ref());
         settings.insert(INFERRED_SETTING.to_owned(), "true".to_owned());
         settings.insert(TYPE_ORIGIN_SETTING.to_owned(), self.definition.type_origin.setting());
         let (server, caller, empty) = (cx.server(), cx.out.caller(), Catalog::default());
@@ -262,7 +267,7 @@ impl InferredStream {
 
 /// The stream that a sample of a topic gives; `None` if its records have no columns.
 pub(crate) async fn definition_of(cx: Context<'_>, topic: &str) -> Result<Option<Definition>, ScriptError> {
-    match InferredStream::new(cx, topic, &Usage::Query { text: String::new(), has_wildcard: false }, None).await {
+    match InferredStream::new(cx, topic, &Usage::Query { text: String::new(), has_wildcard: false }).await {
         Err(ScriptError::Failed(failure)) if matches!(failure.kind(), ErrorKind::Invalid | ErrorKind::Denied) => {
             Ok(None)
         }

@@ -156,7 +156,7 @@ pub(super) struct InferredSchema {
 }
 
 /// Whether a `*` stands for columns, unlike that of a product or of `COUNT(*)`.
-pub(super) fn has_wildcard(text: &str) -> bool {
+fn has_wildcard(text: &str) -> bool {
     let precedes_wildcard =
         |before: &str| ["select", "distinct", "all", ",", ".", "->", "*/"].iter().any(|end| before.ends_with(end));
     text.match_indices('*').any(|(at, _)| precedes_wildcard(text[..at].trim_end()))

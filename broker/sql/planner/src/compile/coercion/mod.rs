@@ -4,12 +4,14 @@
 //!
 //! ```text
 //!   sources    which columns have a coercion
+//!   outliers   that of a sampled column with a few values of another type
 //!   operands   where an operation applies it
 //!   output     where the columns of a result apply it
 //!   value      the expression that converts
 //! ```
 
 mod operands;
+mod outliers;
 pub(super) mod output;
 mod sources;
 mod value;
@@ -18,6 +20,7 @@ use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::operands::{Usage, align, implicit, resolve, signed};
+pub use self::outliers::USUAL_TYPES_SETTING;
 pub use self::sources::nanosecond_settings;
 pub(super) use self::sources::{annotate, is_coercible};
 pub(super) use self::value::{assigned, counted_time, encoded_type};
@@ -46,6 +49,8 @@ pub(super) enum Conversion {
     Narrow,
     /// From a `BIGINT UNSIGNED`, or an integer that is computed from one, to a `BIGINT`.
     Signed,
+    /// From the text of a column with outliers to the type of its other values. An outlier becomes null.
+    Parse(Type),
 }
 
 /// What a number counts: the unit of a temporal type, or nanoseconds.
@@ -76,7 +81,8 @@ impl Coercion {
             (Some(other), own) if other.conversion == *own => {
                 Some(if other.is_preferred { self } else { other.clone() })
             }
-            (_, Conversion::Count(_) | Conversion::Field { .. }) | (Some(_), Conversion::Time(_)) => None,
+            (_, Conversion::Count(_) | Conversion::Field { .. } | Conversion::Parse(_))
+            | (Some(_), Conversion::Time(_)) => None,
             (_, Conversion::Time(_)) => Some(self.weakened()),
             _ => Some(self),
         }

@@ -27,6 +27,8 @@ const SINGLE_CONVERSIONS_MAX: usize = 8;
 pub(in crate::compile) enum Usage {
     /// Compares or selects them.
     Selection,
+    /// Compares them by their order.
+    Order,
     /// Casts to a number.
     Number,
     /// Takes text, or makes it.
@@ -47,7 +49,8 @@ impl Usage {
     pub(in crate::compile) fn of(expr: &ast::Expr) -> Option<Usage> {
         use ast::Expr::{Between, BinaryOp, Cast, CompoundIdentifier, Extract, Identifier, InList, Nested, Value};
         Some(match expr {
-            BinaryOp { op: BinaryOperator::Arrow, .. } | Between { .. } | InList { .. } => Usage::Selection,
+            BinaryOp { op: BinaryOperator::Arrow, .. } | InList { .. } => Usage::Selection,
+            Between { .. } => Usage::Order,
             Identifier(_) | CompoundIdentifier(_) | Value(_) | Nested(_) | BinaryOp { .. } => return None,
             Cast { data_type, .. } => match parse_type(&data_type.to_string()) {
                 Ok(Type::String) => Usage::Text,
@@ -83,7 +86,8 @@ impl Usage {
         Some(match op {
             And | Or => return None,
             Plus | Minus if matches!(right, ast::Expr::Interval(_)) => Usage::Time,
-            Eq | NotEq | Lt | LtEq | Gt | GtEq => Usage::Selection,
+            Eq | NotEq => Usage::Selection,
+            Lt | LtEq | Gt | GtEq => Usage::Order,
             StringConcat => Usage::Text,
             Minus => Usage::Subtraction,
             Divide => Usage::Integer,
@@ -94,12 +98,14 @@ impl Usage {
     fn prefers(self, coercion: &Coercion, rules: DialectRules) -> bool {
         match &coercion.conversion {
             Conversion::Time(_) => self == Usage::Time || (self == Usage::Text && coercion.is_preferred),
+            // Times have several notations, which do not sort alike.
+            Conversion::Parse(to) => self == Usage::Order && is_temporal(to),
             _ if !coercion.is_preferred => false,
             Conversion::Count(unit) => {
                 self == Usage::Number || (self == Usage::Interpolation && !unit.time.is_interval())
             }
             Conversion::Text => self == Usage::Text,
-            Conversion::Widen => self != Usage::Selection,
+            Conversion::Widen => !matches!(self, Usage::Selection | Usage::Order),
             Conversion::Signed => self == Usage::Integer && rules.has_postgres_types,
             Conversion::Field { .. } | Conversion::Narrow => false,
         }

@@ -60,6 +60,7 @@ pub(super) fn coercion_of(hint: &Hint, data_type: &Type) -> Option<(Coercion, Ty
         (Conversion::Time(Unit { time: Type::Date, .. }), Type::Double) => Type::Timestamp,
         (Conversion::Time(unit), _) if is_number(data_type) => unit.time.clone(),
         (Conversion::Field { from, to }, _) if from == data_type => to.clone(),
+        (Conversion::Parse(to), Type::String) => to.clone(),
         (Conversion::Text, Type::Bytes) => Type::String,
         (Conversion::Widen, Type::Integer) => Type::BigInt,
         (Conversion::Widen | Conversion::Narrow, Type::BigInt) => {
@@ -190,6 +191,9 @@ fn convert_scalar(value: &TypedExpr, conversion: &Conversion, to: &Type) -> Expr
         Conversion::Field { .. } if *to == Type::String || is_number(to) => encoded(value, to, cast(own, from, to)),
         Conversion::Field { .. } => encoded(value, to, NULL),
         Conversion::Text => conform(own, LogicalType::String),
+        Conversion::Parse(_) => {
+            Expr::Cast { operand: own.into(), from: from.clone(), to: to.clone(), lenient: true, casts: CastRules::V1 }
+        }
         Conversion::Widen => own,
         Conversion::Narrow | Conversion::Signed => cast(own, from, to),
     }

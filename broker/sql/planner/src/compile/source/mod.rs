@@ -241,5 +241,6 @@ fn base_definition(
         constraints: Vec::new(),
         view: None,
         alias: None,
-    })
+    }
+    .with_usual_types(session))
 }
