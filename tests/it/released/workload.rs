@@ -118,7 +118,9 @@ pub(super) async fn check_import<W: Workload>(release: &str) {
     let (data, workload) = (directory.join("data"), W::default());
     let broker = workload.start(directory, &endpoints, &LAZY_SETTINGS);
     expect("contents", &transcript.contents, async || workload.read(&endpoints).await).await;
-    let definitions = async || contents::rows(&endpoints, "DESCRIBE STREAMS; DESCRIBE TABLES;").await;
+    let columns = "SELECT table_name, column_name, data_type FROM information_schema.columns \
+                   WHERE table_schema = 'public' ORDER BY 1, 2;";
+    let definitions = async || contents::rows(&endpoints, columns).await;
     let (compiled, mut connection) = (definitions().await, broker.target.connect());
     let (_, newest, _) = levels(&mut connection);
     assert_eq!(update_feature_level(&mut connection, newest, false).error_message, None);

@@ -44,7 +44,7 @@ fn a_start_needs_no_text_for_definitions_and_dependencies() {
     }
     let catalog = start(&image);
     assert!(catalog.visible().all(|entry| entry.error.is_none()));
-    assert_eq!(catalog.definitions.get("totals").expect("a table").columns[1].name, "total");
+    assert_eq!(catalog.definitions.get("totals").expect("a table").columns.last().expect("a column").name, "total");
     let dependents = catalog.dependents(image.statement("taps").expect("a stream"));
     assert_eq!(Vec::from_iter(dependents.iter().map(|it| it.statement.name.as_str())), ["copied", "totals"]);
 }
