@@ -3,6 +3,7 @@
 use leat_client::ProducerRecord;
 use serde_json::json;
 
+use super::notices::notices_of;
 use super::{Fixture, expect_rows};
 use crate::harness::{Registry, skip_unless_leat};
 
@@ -15,6 +16,10 @@ async fn publish(fixture: &mut Fixture, topic: &'static str, (kind, schema): (&s
         ))
         .await;
     fixture.produce(ProducerRecord::to(topic).value([&[0], &id.to_be_bytes()[..], payload].concat())).await;
+}
+
+async fn warns(fixture: &Fixture, statement: &str, text: &str) -> bool {
+    notices_of(&mut fixture.sql.clone(), statement).await.iter().any(|notice| notice.text.contains(text))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -65,6 +70,64 @@ async fn a_json_schema_time_is_its_written_text_where_text_is_needed() {
     for filter in ["", "WHERE seen LIKE '%+02:00'", "WHERE DAY(seen) = 29"] {
         let query = format!("SELECT seen, SUBSTRING(seen, 1, 10) FROM visits {filter}");
         expect_rows(&fixture.sql, &query, json!([["2024-02-29 22:30:00.000000", "2024-03-01"]])).await;
+    }
+    expect_rows(&fixture.sql, "SELECT LAG(seen, 1, 0) OVER (ORDER BY seen) FROM visits", json!([["0"]])).await;
+    let copy = "CREATE STREAM copied AS SELECT seen, SUBSTRING(seen, 1) AS written FROM visits";
+    assert!(warns(&fixture, copy, "writes 'seen' with the inferred type").await);
+    expect_rows(&fixture.sql, "SELECT written FROM copied", json!([["2024-03-01T00:30:00+02:00"]])).await;
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_conversion_is_exact_or_warns() {
+    const LOST: &str = "its nanoseconds are 0";
+    if skip_unless_leat("a_conversion_is_exact_or_warns") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let nanos = json!({"type": "long", "connect.name": "io.debezium.time.NanoTimestamp"});
+    let schema = json!({"type": "record", "name": "Span", "fields": [
+        {"name": "a", "type": nanos},
+        {"name": "b", "type": nanos},
+        {"name": "t", "type": {"type": "long", "logicalType": "time-micros"}},
+        {"name": "id", "type": {"type": "fixed", "name": "Id", "size": 16, "logicalType": "uuid"}},
+    ]});
+    // 1,007, 3,006 and 5.
+    let payload = [&[0xde, 0x0f, 0xfc, 0x2e, 0x0a][..], &[0x61; 16]].concat();
+    publish(&mut fixture, "spans", ("AVRO", &schema.to_string()), &payload).await;
+    let select = |expr: &str| format!("SELECT {expr} FROM spans");
+    let recursion = |union: &str, next: &str| {
+        format!(
+            "WITH RECURSIVE w(n, x) AS (SELECT 1, a FROM spans {union} SELECT n + 1, {next} FROM w WHERE n < 3) \
+             SELECT x % 1000 FROM w WHERE n = 3"
+        )
+    };
+    for (query, expected) in [
+        (select("FILTER(ARRAY[a, NULL, b], x => x % 1000 = 6 AND YEAR(x) = 1970)[1] % 1000"), json!(6)),
+        (select("FILTER(MAP('a' := a, 'b' := b), (k, v) => v % 1000 = 7)['a'] % 1000"), json!(7)),
+        (select("FILTER(ARRAY[0, 7], x => x = a % 1000)"), json!([7])),
+        (select("REDUCE(ARRAY[a, b], 0, (s, x) => s + x % 1000)"), json!(13)),
+        (select("ARRAY_SORT(ARRAY[b, a])[1] % 1000"), json!(7)),
+        (select("TRANSFORM(ARRAY[b], x => STRUCT(n := 1, v := x))[1]->v % 1000"), json!(6)),
+        (select("ARRAY_AGG(a ORDER BY b)[1] % 1000"), json!(7)),
+        (recursion("UNION ALL", "x"), json!(7)),
+        (select("a + (b - a) = b"), json!(true)),
+        (select("EPOCH_US((t + INTERVAL '1' SECOND - t) / 400000)"), json!(2)),
+        (select("CAST(t + INTERVAL '1' SECOND AS BIGINT)"), json!(1_000_005)),
+        (select("FROM_BYTES(SUBSTRING(id, 1, 2), 'hex')"), json!("6161")),
+    ] {
+        expect_rows(&fixture.sql, &query, json!([[expected]])).await;
+        assert!(!warns(&fixture, &query, LOST).await, "{query}");
+    }
+    fixture.execute("CREATE STREAM copied WITH (value_format='JSON') AS SELECT a FROM spans").await;
+    for query in [
+        select("ARRAY_DISTINCT(ARRAY[a])[1] % 1000"),
+        select("LAG(a, 1, b + INTERVAL '1' SECOND) OVER (ORDER BY a) % 1000"),
+        recursion("UNION", "x"),
+        recursion("UNION ALL", "x + INTERVAL '1' SECOND"),
+        "SELECT a % 1000 FROM copied".to_owned(),
+    ] {
+        assert!(warns(&fixture, &query, LOST).await, "{query}");
     }
     fixture.stop();
 }

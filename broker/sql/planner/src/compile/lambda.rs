@@ -9,6 +9,8 @@ use super::nested::stored_key;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
 use super::typer::{Resolver, compile_expr, location_of};
+use crate::optimize::encoded::reads_encoded_field;
+use crate::optimize::expressions::columns_of;
 use crate::sql::{Error, Identifier, to_identifier};
 use leat_values::SqlState;
 use leat_values::expr::function::{self, Eval, Semantics};
@@ -102,6 +104,11 @@ pub(super) fn call(
                 captures: &mut captures,
             },
         )?;
+        // The optimizer counts the parameters of such a body back from its last capture.
+        if name != "TRANSFORM" && reads_encoded_field(&body.expr) {
+            let width = columns_of(&body.expr).into_iter().max().map_or(0, |last| last + 1);
+            captures.truncate(width.saturating_sub(types.len()));
+        }
         if resolver.rules().has_ksql_corrections() {
             fail_on_null_arithmetic(&mut body.expr);
         }

@@ -269,7 +269,7 @@ impl OverResolver<'_> {
         if row.rules().has_coercible_columns
             && let Some(default) = raw_arguments.get(2)
         {
-            [typed, _] = coercion::align([typed, compile_expr(default, row)?], [row, row]);
+            [typed, _] = coercion::align_default([typed, compile_expr(default, row)?], row);
         }
         let offset =
             raw_arguments.get(1).map(|offset| compile_expr(offset, &mut RowResolver(self.scope))).transpose()?;

@@ -134,7 +134,7 @@ impl Inputs<'_> {
         let one = TypedExpr::new(Expr::Literal(Value::Int(1)), Type::BigInt);
         let offset = arguments.get(1).map_or(Ok(one), |offset| self.integer(offset))?;
         let default = arguments.get(2).map_or(Ok(TypedExpr::new(NULL, Type::Null)), |default| self.compile(default))?;
-        let mut both = coercion::align([value, default], [&RowResolver(self.scope), &RowResolver(self.scope)]);
+        let mut both = coercion::align_default([value, default], &RowResolver(self.scope));
         postgresql::align(&mut both, &RowResolver(self.scope), at)?;
         crate::compile::strict::align(&mut both, self.scope.rules, context);
         let [value, default] = both;

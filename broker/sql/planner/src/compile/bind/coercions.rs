@@ -56,7 +56,7 @@ impl Binder<'_> {
                 definition.columns.iter().find(|it| it.origin == column.origin && it.data_type == column.data_type)?,
             )
         };
-        if let Some(notice) = encoded::resolve(&mut self.graph, &type_of) {
+        for notice in encoded::resolve(&mut self.graph, &type_of) {
             self.context.note(notice);
         }
     }

@@ -19,7 +19,7 @@ mod value;
 use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::operands::{Usage, align, implicit, resolve, signed};
+pub(super) use self::operands::{Usage, align, align_default, implicit, resolve, signed};
 pub use self::outliers::USUAL_TYPES_SETTING;
 pub use self::sources::nanosecond_settings;
 pub(super) use self::sources::{annotate, is_coercible};
@@ -68,6 +68,11 @@ impl Coercion {
     /// Whether it needs something that the value has dropped.
     pub(super) fn reads_field(&self) -> bool {
         matches!(self.conversion, Conversion::Field { .. } | Conversion::Count(Unit { is_nanos: true, .. }))
+    }
+
+    /// Whether it gives the number for a time of this type.
+    pub(super) fn counts(&self, time: &Type) -> bool {
+        matches!(&self.conversion, Conversion::Count(unit) if unit.time == *time)
     }
 
     /// The same conversion, only for the operations that need it.

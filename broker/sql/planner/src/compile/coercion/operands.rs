@@ -33,6 +33,8 @@ pub(in crate::compile) enum Usage {
     Number,
     /// Takes text, or makes it.
     Text,
+    /// Could make text, but its caller needs bytes.
+    Bytes,
     /// Takes a time, or a number in a unit of its own.
     Time,
     Subtraction,
@@ -107,7 +109,8 @@ impl Usage {
             Conversion::Text => self == Usage::Text,
             Conversion::Widen => !matches!(self, Usage::Selection | Usage::Order),
             Conversion::Signed => self == Usage::Integer && rules.has_postgres_types,
-            Conversion::Field { .. } | Conversion::Narrow => false,
+            Conversion::Field { to, .. } => self == Usage::Bytes && *to == Type::Bytes,
+            Conversion::Narrow => false,
         }
     }
 
@@ -157,6 +160,14 @@ pub(in crate::compile) fn align([left, right]: [TypedExpr; 2], rows: [&dyn Resol
     let left = aligned(left, &right.data_type, rows[0]);
     let right = aligned(right, &left.data_type, rows[1]);
     [left, right]
+}
+
+/// Like [`align`], for the value and the default of `LAG` or `LEAD`. A string takes any constant as its default.
+pub(in crate::compile) fn align_default(both: [TypedExpr; 2], row: &dyn Resolver) -> [TypedExpr; 2] {
+    let [value, default] = align(both, [row, row]);
+    let is_mismatch = is_number(&default.data_type) && common_type(&value.data_type, &default.data_type).is_none();
+    let text = implicit(&value, row).filter(|it| is_mismatch && it.data_type == Type::String);
+    [text.unwrap_or(value), default]
 }
 
 /// Gets the leading operand, if that is typed already, and compiles the others with the resolver.
@@ -249,13 +260,13 @@ impl Operands<'_> {
 
     fn converted(&mut self, index: usize, value: &TypedExpr) -> Option<TypedExpr> {
         implicit(value, self).or_else(|| {
-            // A part of loaded bytes is text, unless bytes are needed.
+            // A part of loaded bytes, or of a binary UUID, is text, unless bytes are needed.
             let source = self.leading.into_iter().chain(&self.sources).nth(index)?;
             let is_text = value.data_type == Type::String && Usage::of(source) == Some(Usage::Text);
             let has_flat_operands =
                 || crate::sql::walk::operands(source).into_iter().all(|it| crate::sql::walk::operands(it).is_empty());
             (is_text && has_flat_operands())
-                .then(|| compile_operation(source, self.row).ok())?
+                .then(|| resolve(Usage::Bytes, None, self.row, &|_, row| compile_operation(source, row)).ok())?
                 .filter(|it| it.data_type == Type::Bytes)
         })
     }

@@ -74,9 +74,6 @@ fn annotate_source(source: &mut Definition, session: &Session) {
         let column = &source.columns[index];
         let part = if matches!(column.origin, ColumnOrigin::Key(_)) { Part::Key } else { Part::Value };
         let path = match [source.unwrapped.key, source.unwrapped.value][part as usize] {
-            _ if part == Part::Value && source.schemas.envelope.is_some() => {
-                format!("$.after.{}", shorten(&column.name))
-            }
             true => "$".to_owned(),
             false => format!("$.{}", shorten(&column.name)),
         };

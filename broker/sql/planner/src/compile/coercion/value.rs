@@ -179,6 +179,12 @@ fn convert_scalar(value: &TypedExpr, conversion: &Conversion, to: &Type) -> Expr
         Conversion::Count(unit) if unit.is_nanos => encoded(value, to, scaled(Operator::Multiply, own, unit)),
         Conversion::Count(unit) => scaled(Operator::Multiply, own, unit),
         Conversion::Time(unit) if unit.time != *to => time::days_to_millis(own),
+        Conversion::Time(_) if let Some(difference) = difference_of_times(&own) => time::justified(difference),
+        Conversion::Time(unit) if to.is_interval() && *from == Type::Double => {
+            let divisor = Expr::Literal(Value::Double(if unit.is_nanos { 1e3 } else { 1.0 }));
+            let count = Expr::Arithmetic(Operator::Divide, NumericType::Double, own.into(), divisor.into());
+            time::justified(time::rounded_interval(count))
+        }
         Conversion::Time(unit) => {
             let whole = Type::Decimal(DIGITS_MAX, 0);
             let count = if *from == Type::BigInt { own } else { cast(cast(own, from, &whole), &whole, &Type::BigInt) };
@@ -197,6 +203,19 @@ fn convert_scalar(value: &TypedExpr, conversion: &Conversion, to: &Type) -> Expr
         Conversion::Widen => own,
         Conversion::Narrow | Conversion::Signed => cast(own, from, to),
     }
+}
+
+/// For `finish - start` in nanoseconds: the interval between the two times, which adds up to `finish` again.
+fn difference_of_times(count: &Expr) -> Option<Expr> {
+    let first_argument = |expr: &Expr, of| match expr {
+        Expr::Call(function, arguments, _) if *function == of => arguments.first().cloned(),
+        _ => None,
+    };
+    let Expr::Arithmetic(Operator::Subtract, _, finish, start) = first_argument(count, &TIME_COUNT)? else {
+        return None;
+    };
+    let (finish, start) = (first_argument(&finish, &ENCODED_FIELD)?, first_argument(&start, &ENCODED_FIELD)?);
+    Some(Expr::Arithmetic(Operator::Subtract, NumericType::BigInt, finish.into(), start.into()))
 }
 
 /// A call of [`ENCODED_FIELD`].

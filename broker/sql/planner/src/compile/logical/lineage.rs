@@ -99,6 +99,7 @@ impl Lineage {
             Expr::Cast { operand, from, to, casts, .. } => match to {
                 // A written cast ends with a step that leaves the precision as it is.
                 _ if from != to && from.is_timestamp() && to.is_timestamp() => self.expr(operand).own().clone(),
+                Type::TimeMicros if from.is_timestamp() => self.time_of_day(operand, to),
                 // Coercions have these rules.
                 Type::Decimal(..) if from != to && *casts == CastRules::V1 => Hint::computed(&[self.expr(operand)]),
                 Type::Double if *casts == CastRules::V1 => Hint::Plain.with(time_count(&self.expr(operand)).cloned()),
@@ -125,10 +126,18 @@ impl Lineage {
             Expr::Call(function, arguments, context) => match context.as_deref() {
                 Some(CallContext::Logical(logical_type)) if function.result != Returns::Text => logical_type.into(),
                 _ if **function == TIME_COUNT => Hint::Plain.with(counted_time(arguments)),
+                _ if let ("TIME_OF_DAY", [sum]) = (function.name(), &arguments[..]) => {
+                    self.time_of_day(sum, &Type::Time)
+                }
                 _ => self.call(function, arguments),
             },
             _ => Hint::Plain,
         }
+    }
+
+    /// For a shifted time that wraps around at midnight.
+    fn time_of_day(&self, sum: &Expr, time: &Type) -> Hint {
+        Hint::Plain.with(self.expr(sum).coercion().filter(|it| it.counts(time)).cloned())
     }
 
     fn any_of<'a>(&self, values: impl IntoIterator<Item = &'a Expr>) -> Hint {

@@ -66,6 +66,11 @@ pub(super) fn days_to_millis(days: Expr) -> Expr {
     call("MULTIPLY_INTERVAL", [int(leat_values::expr::time::DAY_MS), days])
 }
 
+/// The interval for a double that counts its unit, rounded like the quotient of an interval.
+pub(super) fn rounded_interval(count: Expr) -> Expr {
+    call("MULTIPLY_INTERVAL", [int(1), count])
+}
+
 /// Marks an interval as one that counts days, like a difference of timestamps.
 pub(super) fn justified(interval: Expr) -> Expr {
     call("JUSTIFY_HOURS", [interval])

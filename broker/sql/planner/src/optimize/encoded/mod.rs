@@ -2,10 +2,12 @@
 //! nanoseconds. The scan reads the field a second time, and each operator carries that *companion*
 //! beside its column. Pruning removes the companions that nothing uses.
 
+mod collection;
 mod row;
 
 use leat_plan::graph::{
-    Aggregate, Analytic, Graph, Join, MatchRecognize, Measure, Node, NodeId, NodeKind, Over, Reference, WindowFunction,
+    Aggregate, Analytic, Graph, Join, MatchRecognize, Measure, Node, NodeId, NodeKind, Over, Recursion, Reference,
+    Sink, WindowFunction,
 };
 use leat_plan::{AggregateCall, Column, ColumnOrigin, Function, Lag, Source};
 use leat_values::expr::Expr;
@@ -17,6 +19,18 @@ use super::expressions::{map_references, passed_columns, push_selection};
 use super::order;
 use crate::notice::{Code, Notice};
 
+/// How often a graph is rewritten, each time without the companions that a recursive term has lost.
+const ATTEMPTS_MAX: usize = 16;
+
+const MISSED: Notice = Notice::constant(
+    Code::InexactValue,
+    "A value is used as its source encodes it, but was computed or stored since: its nanoseconds are 0, its text \
+     is in UTC, and its fields are null. Convert it where the source is read.",
+);
+
+/// The type of a scanned column's companion.
+type EncodedType<'a> = &'a dyn Fn(&Source, &Column) -> Option<Type>;
+
 /// An output column of a rewritten node, by the position that its column had before.
 #[derive(Clone)]
 enum Slot {
@@ -24,18 +38,46 @@ enum Slot {
     Companion(usize, Type),
 }
 
-/// `encoded_type` gives the type of a scanned column's companion. Returns a notice if a call finds none.
-pub(crate) fn resolve(graph: &mut Graph, encoded_type: &dyn Fn(&Source, &Column) -> Option<Type>) -> Option<Notice> {
-    let (outcome, mut rewritten) = (Outcome::default(), Graph::default());
+/// Returns notices about the values that have lost their companions.
+pub(crate) fn resolve(graph: &mut Graph, encoded_type: EncodedType<'_>) -> Vec<Notice> {
+    let mut lost = Vec::new();
+    (0..ATTEMPTS_MAX).find_map(|_| attempt(graph, encoded_type, &mut lost)).unwrap_or_else(|| vec![MISSED])
+}
+
+/// `lost` has the columns of working tables that get no companion. Returns `None` if it adds to them.
+fn attempt(graph: &mut Graph, encoded_type: EncodedType<'_>, lost: &mut Vec<(NodeId, usize)>) -> Option<Vec<Notice>> {
+    let (outcome, mut rewritten, mut notices) = (Outcome::default(), Graph::default(), Vec::new());
     // For each node: its output without the companions, and with them after its own columns.
     let mut outputs: Vec<(NodeId, NodeId, Row<'_>)> = Vec::new();
     for mut node in order::sorted(graph.clone()).nodes {
         let mut rows = Vec::from_iter(node.inputs.iter().map(|&input| outputs[input].2.clone()));
-        let carries =
-            !matches!(node.kind, NodeKind::Sink(_) | NodeKind::Collect | NodeKind::Recursion(_) | NodeKind::Values(_));
+        let carries = !matches!(node.kind, NodeKind::Sink(_) | NodeKind::Collect | NodeKind::Values(_));
+        let first_input = node.inputs.first().copied().unwrap_or_default();
         node.inputs.iter_mut().for_each(|input| *input = if carries { outputs[*input].1 } else { outputs[*input].0 });
-        if node.kind == NodeKind::Union {
-            align_union(&mut rewritten, &mut node.inputs, &mut rows);
+        match &node.kind {
+            NodeKind::Union => align_union(&mut rewritten, &mut node.inputs, &mut rows),
+            NodeKind::Recursion(Recursion::WorkingTable) => {
+                let mut kept = rows[0].companions.clone();
+                kept.retain(|it| !lost.contains(&(outputs.len(), it.0)));
+                keep(&mut rewritten, &mut node.inputs[0], &mut rows[0], &kept);
+            }
+            NodeKind::Recursion(Recursion::Union { is_distinct }) => {
+                let (needed, known) = (rows[0].companions.clone(), lost.len());
+                for (column, data_type) in &needed {
+                    // A companion must not tell duplicates apart.
+                    if *is_distinct
+                        || rows[1].column(*column).is_none_or(|(_, it)| it != *data_type && it != Type::Null)
+                    {
+                        lost.push((first_input, *column));
+                    }
+                }
+                if lost.len() > known {
+                    return None;
+                }
+                keep(&mut rewritten, &mut node.inputs[1], &mut rows[1], &needed);
+            }
+            NodeKind::Sink(sink) if outcome.has_resolved.get() => notices.extend(unconverted_times(sink, &rows[0])),
+            _ => {}
         }
         let slots = if carries { rewrite(&mut node, &rows, encoded_type) } else { own(0..node.columns.len()) };
         let (width, is_root) = (node.columns.len(), matches!(node.kind, NodeKind::Sink(_) | NodeKind::Collect));
@@ -63,11 +105,19 @@ pub(crate) fn resolve(graph: &mut Graph, encoded_type: &dyn Fn(&Source, &Column)
     if outcome.has_resolved.get() {
         graph.nodes = rewritten.nodes;
     }
-    outcome.has_missed.get().then_some(Notice::constant(
-        Code::InexactValue,
-        "A value is used as its source encodes it, but was computed or stored since: its nanoseconds are 0, its text \
-         is in UTC, and its fields are null. Convert it where the source is read.",
-    ))
+    notices.extend(outcome.has_missed.get().then_some(MISSED));
+    Some(notices)
+}
+
+/// For a pipeline that converts times in one place, and writes them as they are in another.
+fn unconverted_times(sink: &Sink, row: &Row<'_>) -> Option<Notice> {
+    let lossy = sink.value.iter().filter(|it| row.column(it.column).is_some_and(|(_, it)| it != Type::Null));
+    let names = Vec::from_iter(lossy.map(|it| it.name.as_str())).join("', '");
+    let message = format!(
+        "The statement uses values as their source encodes them, but writes '{names}' with the inferred type: a time \
+         has microseconds, in UTC. To keep nanoseconds or the original text, select CAST(x AS BIGINT) or SUBSTRING(x, 1)."
+    );
+    (!names.is_empty()).then(|| Notice::new(Code::InexactValue, message))
 }
 
 fn own(columns: std::ops::Range<usize>) -> Vec<Slot> {
@@ -85,18 +135,21 @@ fn align_union(graph: &mut Graph, inputs: &mut [NodeId], rows: &mut [Row<'_>]) {
     let common_type =
         |column| rows.iter().try_fold(Type::Null, |common, row| row::either(common, row.column(column)?.1));
     let common = Vec::from_iter((0..rows[0].width).filter_map(|column| Some((column, common_type(column)?))));
-    for (input, row) in inputs.iter_mut().zip(rows) {
-        let companions = common.iter().filter_map(|(column, _)| Some(row.column(*column)?.0));
-        *input = push_selection(graph, *input, Vec::new(), &Vec::from_iter((0..row.width).chain(companions)));
-        for (column, (_, data_type)) in graph.nodes[*input].columns[row.width..].iter_mut().zip(&common) {
-            column.1.clone_from(data_type);
-        }
-        row.companions.clone_from(&common);
+    inputs.iter_mut().zip(rows).for_each(|(input, row)| keep(graph, input, row, &common));
+}
+
+/// Leaves an input only these of its companions, with these types.
+fn keep(graph: &mut Graph, input: &mut NodeId, row: &mut Row<'_>, kept: &[(usize, Type)]) {
+    let companions = kept.iter().filter_map(|(column, _)| Some(row.column(*column)?.0));
+    *input = push_selection(graph, *input, Vec::new(), &Vec::from_iter((0..row.width).chain(companions)));
+    for (column, (_, data_type)) in graph.nodes[*input].columns[row.width..].iter_mut().zip(kept) {
+        column.1.clone_from(data_type);
     }
+    row.companions = kept.to_vec();
 }
 
 /// Resolves the calls in a node, and lets it emit companions. Returns its new output columns.
-fn rewrite(node: &mut Node, rows: &[Row<'_>], encoded_type: &dyn Fn(&Source, &Column) -> Option<Type>) -> Vec<Slot> {
+fn rewrite(node: &mut Node, rows: &[Row<'_>], encoded_type: EncodedType<'_>) -> Vec<Slot> {
     let width = node.columns.len();
     let with_input = |further: Vec<Slot>| [passed(&rows[0], 0), own(rows[0].width..width), further].concat();
     if matches!(node.kind, NodeKind::MatchRecognize(_)) {
@@ -214,9 +267,9 @@ fn analytic(analytic: &mut Analytic, row: &Row<'_>) -> Vec<Slot> {
         call.arguments[0] = argument;
         match &mut call.function {
             WindowFunction::NthValue => {}
-            // The result has a coercion only if the default is null, or has the same one.
             WindowFunction::Lag | WindowFunction::Lead => {
-                call.arguments[2] = row.column(call.arguments[2]).map_or(call.arguments[2], |it| it.0);
+                call.arguments[2] =
+                    row.column(call.arguments[2]).filter(|it| it.1 == data_type || it.1 == Type::Null)?.0;
             }
             WindowFunction::Aggregate(aggregate) => {
                 **aggregate = row::retyped(aggregate, data_type)?;

@@ -4,21 +4,28 @@ use std::cell::Cell;
 
 use leat_plan::{AggregateCall, Function};
 use leat_values::expr::function::ENCODED_FIELD;
-use leat_values::expr::{Expr, Lambda, LambdaOp};
+use leat_values::expr::{Expr, LambdaOp};
 use leat_values::value::{Type, Value};
+
+/// Starts the field names in the companion of a constructed struct, which has null for the fields without one.
+const PARTIAL_FIELD_PREFIX: &str = "_companion_";
 
 /// Whether an expression has a call that only [`resolve`](super::resolve) makes exact.
 pub(crate) fn reads_encoded_field(expr: &Expr) -> bool {
     let mut is_found = match expr {
         Expr::Call(function, ..) => **function == ENCODED_FIELD,
-        Expr::Lambda(lambda) => match &lambda.op {
-            LambdaOp::Transform(body) | LambdaOp::Filter(body) | LambdaOp::Reduce(_, body) => reads_encoded_field(body),
-            LambdaOp::TransformMap(key, value) => reads_encoded_field(key) || reads_encoded_field(value),
-        },
+        Expr::Lambda(lambda) => converts(&lambda.op),
         _ => false,
     };
     expr.for_each_child(&mut |child| is_found |= reads_encoded_field(child));
     is_found
+}
+
+fn converts(op: &LambdaOp) -> bool {
+    match op {
+        LambdaOp::Transform(body) | LambdaOp::Filter(body) | LambdaOp::Reduce(_, body) => reads_encoded_field(body),
+        LambdaOp::TransformMap(key, value) => reads_encoded_field(key) || reads_encoded_field(value),
+    }
 }
 
 /// Whether calls have found a companion.
@@ -52,52 +59,23 @@ impl<'a> Row<'a> {
     pub(super) fn resolve(&self, expr: &mut Expr) {
         if let Expr::Call(function, arguments, _) = expr
             && **function == ENCODED_FIELD
-            && let [value, _, Expr::Literal(name)] = &mut arguments[..]
+            && let [value, substitute, Expr::Literal(name)] = &mut arguments[..]
         {
             self.resolve(value);
             let found = self.companion(value).filter(|(_, it)| name.as_str() == Some(&it.to_string()));
+            if found.is_none() && matches!(substitute, Expr::Lambda(_)) {
+                // The elements may still have what is asked for.
+                *expr = substitute.clone();
+                return self.resolve(expr);
+            }
             let Some((companion, _)) = found else { return self.outcome.has_missed.set(true) };
             *expr = companion;
             return self.outcome.has_resolved.set(true);
         }
         expr.for_each_child_mut(&mut |child| self.resolve(child));
-        if matches!(expr, Expr::Lambda(_))
-            && reads_encoded_field(expr)
-            && let Expr::Lambda(lambda) = expr
-        {
-            self.resolve_body(lambda);
+        if matches!(expr, Expr::Lambda(lambda) if converts(&lambda.op)) {
+            self.resolve_lambda(expr);
         }
-    }
-
-    /// A body over an array can get the companions of the elements, in place of the elements.
-    fn resolve_body(&self, lambda: &mut Lambda) {
-        // Only the type of the collection tells how many parameters a reduction has.
-        let elements = self.companion(&lambda.collection);
-        let (body, parameter) = match (&mut lambda.op, &elements) {
-            (LambdaOp::Transform(body), _) => (body, 0),
-            (LambdaOp::Reduce(_, body), Some((_, Type::Array(_)))) => (body, 1),
-            _ => return self.outcome.has_missed.set(true),
-        };
-        let first = parameter + 1;
-        let mut row = Row::new(first + lambda.captures.len(), self.outcome);
-        for column in first..row.width {
-            if let Some((companion, data_type)) = self.companion(&lambda.captures[column - first]) {
-                lambda.captures.push(companion);
-                row.companions.push((column, data_type));
-            }
-        }
-        if let Some((elements, Type::Array(item))) = elements {
-            let (mut swapped, mut with_element) = (body.clone(), row.clone());
-            with_element.companions.push((parameter, *item));
-            with_element.resolve(&mut swapped);
-            if !crate::optimize::expressions::columns_of(&swapped).contains(&parameter) {
-                let element = first + lambda.captures.len();
-                swapped.map_columns(&|column| if column == element { parameter } else { column });
-                (*body, lambda.collection) = (swapped, elements);
-                return;
-            }
-        }
-        row.resolve(body);
     }
 
     pub(super) fn resolve_call(&self, call: &mut AggregateCall) {
@@ -111,7 +89,7 @@ impl<'a> Row<'a> {
     }
 
     /// Turns an expression into its companion, and returns the type of that.
-    fn replace(&self, expr: &mut Expr) -> Option<Type> {
+    pub(super) fn replace(&self, expr: &mut Expr) -> Option<Type> {
         match expr {
             Expr::Literal(Value::Null) => Some(Type::Null),
             Expr::Column(column) => {
@@ -130,16 +108,34 @@ impl<'a> Row<'a> {
             }
             Expr::Coalesce(values) => self.any_of(values),
             Expr::Array(values) => Some(Type::Array(self.any_of(values)?.into())),
+            Expr::Map(entries) => {
+                Some(Type::Map(Type::String.into(), self.any_of(entries.iter_mut().skip(1).step_by(2))?.into()))
+            }
+            Expr::Struct(values) => self.replace_fields(values),
+            Expr::Lambda(_) => self.replace_collection(expr),
+            Expr::Call(function, ..) if function.name() == "ARRAY_SORT" => self.replace_collection(expr),
             Expr::Call(function, values, None) => match function.name() {
-                "GREATEST" | "LEAST" | "NULLIF" | "ARRAY_CONCAT" | "ARRAY_CAT" => self.any_of(values),
-                "CHECK_SIZE" | "ARRAY_SORT" | "ARRAY_REVERSE" | "ARRAY_SLICE" | "SLICE" | "[:]" => {
-                    self.replace(values.first_mut()?)
-                }
-                "[]" | "ELEMENT" | "ARRAY_MIN" | "ARRAY_MAX" => element(self.replace(values.first_mut()?)?),
+                "GREATEST" | "LEAST" | "NULLIF" => self.any_of(values).filter(is_comparable),
+                "ARRAY_MIN" | "ARRAY_MAX" => element(self.replace(values.first_mut()?)?).filter(is_comparable),
+                "ARRAY_CONCAT" | "ARRAY_CAT" | "MAP_UNION" => self.any_of(values),
+                "CHECK_SIZE" | "ARRAY_REVERSE" | "ARRAY_SLICE" | "SLICE" | "[:]" => self.replace(values.first_mut()?),
+                "[]" | "ELEMENT" => element(self.replace(values.first_mut()?)?),
+                "MAP_VALUES" => Some(Type::Array(element(self.replace(values.first_mut()?)?)?.into())),
                 _ => None,
             },
             _ => None,
         }
+    }
+
+    fn replace_fields(&self, values: &mut [Expr]) -> Option<Type> {
+        let mut fields = Vec::new();
+        for (index, value) in values.iter_mut().enumerate() {
+            // No conversion asks for a boolean.
+            let (companion, data_type) = self.companion(value).unwrap_or((Expr::Literal(Value::Null), Type::Boolean));
+            *value = companion;
+            fields.push((format!("{PARTIAL_FIELD_PREFIX}{index}"), data_type));
+        }
+        fields.iter().any(|it| !matches!(it.1, Type::Boolean | Type::Null)).then_some(Type::Struct(fields))
     }
 
     fn any_of<'e>(&self, values: impl IntoIterator<Item = &'e mut Expr>) -> Option<Type> {
@@ -149,9 +145,12 @@ impl<'a> Row<'a> {
     /// The call that chooses among the companions, and its result type.
     pub(super) fn call(&self, call: &AggregateCall) -> Option<(AggregateCall, Type)> {
         let argument = call.argument.as_ref()?;
-        let (argument, data_type) =
-            self.companion(argument).or_else(|| self.sorted_row(argument, &call.argument_type))?;
-        let call = AggregateCall { argument: Some(argument), ..retyped(call, data_type)? };
+        let over =
+            |(argument, data_type)| Some(AggregateCall { argument: Some(argument), ..retyped(call, data_type)? });
+        let call = self
+            .companion(argument)
+            .and_then(over)
+            .or_else(|| over(self.sorted_row(argument, &call.argument_type)?))?;
         let result_type = call.result_type.clone();
         Some((call, result_type))
     }
@@ -177,14 +176,30 @@ pub(super) fn either(first: Type, second: Type) -> Option<Type> {
     }
 }
 
-fn element(collection: Type) -> Option<Type> {
+pub(super) fn element(collection: Type) -> Option<Type> {
     if let Type::Array(item) | Type::Map(_, item) = collection { Some(*item) } else { None }
+}
+
+/// Whether companions of this type have all that a comparison of their values depends on.
+fn is_comparable(data_type: &Type) -> bool {
+    match data_type {
+        Type::Array(item) | Type::Map(_, item) => is_comparable(item),
+        Type::Struct(fields) => fields.iter().all(|it| !it.0.starts_with(PARTIAL_FIELD_PREFIX) && is_comparable(&it.1)),
+        _ => true,
+    }
 }
 
 /// The same call for another type of argument, if it only chooses among its arguments.
 pub(super) fn retyped(call: &AggregateCall, argument_type: Type) -> Option<AggregateCall> {
     use Function::{Earliest, Latest, Max, Min};
     let result_type = match call.function {
+        _ if !is_comparable(&argument_type) && !matches!(call.function, Earliest { .. } | Latest { .. }) => {
+            return None;
+        }
+        Function::SortedList { is_distinct: false, .. } => {
+            let Type::Struct(fields) = &argument_type else { return None };
+            Type::Array(fields.last()?.1.clone().into())
+        }
         Min | Max | Earliest { count: None, .. } | Latest { count: None, .. } => argument_type.clone(),
         Function::Mode { .. } => argument_type.clone(),
         Function::Percentile(it) if !it.is_continuous => argument_type.clone(),

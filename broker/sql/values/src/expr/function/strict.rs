@@ -71,6 +71,10 @@ pub static CONFORM: Function = strict(&["CONFORM"], &[Any], Returns::First, Eval
 pub static ENCODED_FIELD: Function =
     strict(&["ENCODED_FIELD"], &[Any, Any, Text], Returns::First, Eval::Plain(|v| Ok(Value::clone(&v[1]))));
 
+/// Replaces each element of an array or map, except for nulls, by a struct of it and its counterpart in a second one.
+pub static ENCODED_PAIRS: Function =
+    strict(&["ENCODED_PAIRS"], &[Any, Any], Returns::First, Eval::Plain(|v| Ok(pairs(&v[0], &v[1]))));
+
 /// Returns a number. The other arguments tell the compiler which type it counts, and whether in nanoseconds.
 pub static TIME_COUNT: Function =
     strict(&["TIME_COUNT"], &[Any, Text, Any], Returns::First, Eval::Plain(|v| Ok(Value::clone(&v[0]))));
@@ -116,6 +120,20 @@ pub(super) const fn strict(
     eval: Eval,
 ) -> Function {
     Function { semantics: Semantics::Strict, ..function_with(names, parameters, result, eval, ("", "")) }
+}
+
+fn pairs(own: &Value, encoded: &Value) -> Value {
+    let pair = |(own, encoded): (&Value, &Value)| match own {
+        Value::Null => Value::Null,
+        _ => Value::Struct([own.clone(), encoded.clone()].into()),
+    };
+    match (own, encoded) {
+        (Value::Array(own), Value::Array(encoded)) => Value::Array(own.iter().zip(encoded).map(pair).collect()),
+        (Value::Map(own), Value::Map(encoded)) => Value::Map(
+            own.iter().zip(encoded).map(|(own, encoded)| (own.0.clone(), pair((&own.1, &encoded.1)))).collect(),
+        ),
+        _ => Value::Null,
+    }
 }
 
 pub(super) fn undefined(name: &str, values: Arguments<'_, '_>) -> EvalError {
