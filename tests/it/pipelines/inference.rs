@@ -489,8 +489,8 @@ async fn repeated_statements_see_each_change_of_a_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outlier_neither_falsifies_a_computation_nor_fails_a_query_of_text() {
-    if skip_unless_leat("an_outlier_neither_falsifies_a_computation_nor_fails_a_query_of_text") {
+async fn an_outlier_neither_retypes_its_column_nor_fails_a_query_of_text() {
+    if skip_unless_leat("an_outlier_neither_retypes_its_column_nor_fails_a_query_of_text") {
         return;
     }
     let mut fixture = Fixture::new().await;
@@ -499,7 +499,10 @@ async fn an_outlier_neither_falsifies_a_computation_nor_fails_a_query_of_text() 
     fixture.fill("odd", &values).await;
     let sql = &mut fixture.sql;
     for (query, expected) in [
-        ("SELECT * FROM odd WHERE n LIKE 'n%'", json!([["never", "n/a"]])),
+        ("SELECT * FROM odd WHERE n LIKE 'n%'", json!([[null, null]])),
+        ("SELECT CAST(n AS STRING), NULLIF(at, '') FROM odd WHERE n = 'n/a'", json!([["n/a", "never"]])),
+        ("SELECT COUNT(*) FROM odd WHERE at LIKE '2024-05-06 12%'", json!([[20]])),
+        ("SELECT MAX(n), CAST(MAX(n) AS STRING) FROM odd", json!([[2, "2"]])),
         ("SELECT SUM(TRY_CAST(n AS INT)) FROM odd", json!([[40]])),
         ("SELECT COUNT(*) FROM odd WHERE at <> 'never' AND at > '2024-05-05T11:00:00Z'", json!([[20]])),
         ("SELECT COUNT(*) FROM odd WHERE at < '2024-05-06 13:00:00'", json!([[20]])),
@@ -510,7 +513,12 @@ async fn an_outlier_neither_falsifies_a_computation_nor_fails_a_query_of_text() 
     }
     let computation = "SELECT SUM(n) AS total FROM odd WHERE at > '2024-05-06T11:00:00Z'";
     assert_eq!(run(sql, computation).await.0, json!([[40]]));
-    assert_eq!(run(sql, "SELECT SUM(n), MAX(n) FROM odd").await.0, json!([[40, "n/a"]]));
+    let columns = json!([["at", "TIMESTAMP", "Value(0), event time"], ["n", "BIGINT", "Value(1)"]]);
+    assert_eq!(run(sql, "DESCRIBE odd").await.0, columns);
+    sql.execute("CREATE STREAM declared WITH (kafka_topic='odd', dialect='standard')").await.expect("a stream");
+    let (rows, notices) = run(sql, "SELECT MAX(n), COUNT(*) FROM declared").await;
+    assert_eq!(rows, json!([[2, 21]]));
+    assert!(notices.contains("In 1 record, 'n' has a value of another type"), "{notices}");
     sql.execute(&format!("CREATE MATERIALIZED VIEW total AS {computation}")).await.expect("a view");
     expect_rows(sql, "SELECT * FROM total;", json!([[40]])).await;
     fixture.stop();

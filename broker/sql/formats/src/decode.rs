@@ -125,6 +125,7 @@ impl Decoder {
                 origin => metadata_columns.push((row_index, origin.clone(), column.data_type.clone())),
             }
         }
+        value.fields.make_lenient(&source.lenient_columns, warnings);
         for decoder in [&mut key, &mut value] {
             decoder.fields.count_in(warnings);
             decoder.validate_columns()?;

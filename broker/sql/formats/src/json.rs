@@ -31,6 +31,8 @@ pub(super) struct ProjectedField {
     /// The field's index among the columns of the key or value.
     pub(super) index: usize,
     pub(super) dropped_digits: Option<WarningCounter>,
+    /// With this counter, a value of another type is null instead of an error.
+    outliers: Option<WarningCounter>,
 }
 
 impl Projection {
@@ -45,6 +47,7 @@ impl Projection {
             row_index,
             index,
             dropped_digits: None,
+            outliers: None,
         });
     }
 
@@ -52,6 +55,13 @@ impl Projection {
     pub(super) fn count_in(&mut self, warnings: &Warnings) {
         for field in &mut self.fields {
             field.dropped_digits = Some(warnings.counter(WarningKind::DroppedDigits, &field.name));
+        }
+    }
+
+    /// See [`leat_plan::Source::lenient_columns`].
+    pub(super) fn make_lenient(&mut self, names: &[String], warnings: &Warnings) {
+        for field in self.fields.iter_mut().filter(|field| names.contains(&field.name)) {
+            field.outliers = Some(warnings.counter(WarningKind::Outlier, &field.name));
         }
     }
 
@@ -279,7 +289,8 @@ impl<'de> Visitor<'de> for RowSeed<'_> {
                 continue;
             };
             let field = &self.fields.fields[index];
-            let (options, numbers, ignore_case) = (self.options, self.numbers, self.fields.ignore_case);
+            let (mut options, numbers, ignore_case) = (self.options, self.numbers, self.fields.ignore_case);
+            options.null_on_error |= field.outliers.is_some();
             let dropped_digits = field.dropped_digits.as_ref();
             let seed = ValueSeed {
                 data_type: &field.data_type,
@@ -293,6 +304,9 @@ impl<'de> Visitor<'de> for RowSeed<'_> {
             self.row[field.row_index] = map
                 .next_value_seed(seed)
                 .map_err(|error| de::Error::custom(format_args!("field '{}': {error}", field.name)))?;
+            if options.null_on_error && self.mismatch.take().is_some() {
+                field.outliers.iter().for_each(WarningCounter::raise);
+            }
         }
         Ok(())
     }
@@ -407,7 +421,8 @@ impl<'de> DeserializeSeed<'de> for ValueSeed<'_> {
             // Buffer the raw value; otherwise it could not be skipped after an error halfway
             // through.
             let json = <&RawValue>::deserialize(deserializer)?.get();
-            return Ok(self.deserialize_strict(&mut serde_json::Deserializer::from_str(json)).unwrap_or_default());
+            let value = self.deserialize_strict(&mut serde_json::Deserializer::from_str(json));
+            return Ok(value.inspect_err(|_| self.mismatch.set(Some(String::new()))).unwrap_or_default());
         }
         self.deserialize_strict(deserializer)
     }

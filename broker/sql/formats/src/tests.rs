@@ -37,6 +37,7 @@ pub(crate) fn source(format: Format, timestamps: TimestampFormat, columns: &[(&s
         tombstones: TombstonePolicy::Reject,
         min_event_time_ms: None,
         null_on_error: false,
+        lenient_columns: Vec::new(),
         start: StartPosition::Earliest,
         timestamps,
         bounded: false,

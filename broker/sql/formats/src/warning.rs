@@ -57,6 +57,8 @@ pub enum WarningKind {
     AmbiguousField,
     /// A row of a temporal join is older than the retained versions, and found none. It has no name.
     ExpiredVersion,
+    /// A lenient column has a value of another type. From feature level 6.
+    Outlier,
     /// Serializers mean different Protobuf messages by a record's indexes. The name is that of the one that is read.
     AmbiguousMessage,
     /// Integer arithmetic has wrapped around. It has no name.
@@ -152,6 +154,11 @@ impl fmt::Display for Warning {
                 f,
                 "In {records}, '{name}' has a union branch or an enum symbol that the source does not know. \
                  Declare the source again with CREATE OR REPLACE."
+            ),
+            WarningKind::Outlier => write!(
+                f,
+                "In {records}, '{name}' has a value of another type, which is null unless it is used as text. CAST the \
+                 column to STRING to keep it."
             ),
             WarningKind::DroppedDigits => write!(
                 f,

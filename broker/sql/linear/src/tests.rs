@@ -70,6 +70,7 @@ pub(super) fn plan_with(window: Window, grace_ms: i64, emit: Emit, change: impl 
             tombstones: TombstonePolicy::Reject,
             min_event_time_ms: None,
             null_on_error: false,
+            lenient_columns: Vec::new(),
             start: StartPosition::Earliest,
             timestamps: TimestampFormat::Number,
             bounded: false,

@@ -78,6 +78,9 @@ pub struct Source {
     pub min_event_time_ms: Option<i64>,
     /// A field of the value that cannot be parsed becomes null instead of rejecting the record.
     pub null_on_error: bool,
+    /// The same for only these columns of a JSON value, with a warning. From feature level 6.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lenient_columns: Vec<String>,
     /// Where reading starts.
     pub start: StartPosition,
     /// How timestamps are represented in JSON and DELIMITED.

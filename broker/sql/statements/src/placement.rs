@@ -95,6 +95,7 @@ pub(super) fn key_source(table: &Definition, other: &Source) -> Source {
         event_time: None,
         lossless_json: true,
         null_on_error: false,
+        lenient_columns: Vec::new(),
         timestamps: table.timestamps,
         ..other.clone()
     }

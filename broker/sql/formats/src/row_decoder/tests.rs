@@ -83,6 +83,7 @@ fn source(samples: &mut Samples) -> Source {
         expanded_years: false,
         exact_numbers: samples.one_in(4),
         null_on_error: samples.one_in(4),
+        lenient_columns: Vec::new(),
         tombstones: samples.pick(&[TombstonePolicy::Reject, TombstonePolicy::Forward, TombstonePolicy::Delete]),
         ..crate::tests::source(samples.format(), samples.timestamp_format(), &[])
     }

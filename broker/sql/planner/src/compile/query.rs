@@ -324,6 +324,7 @@ pub(super) fn source_from(definition: &Definition, start: StartPosition, session
         tombstones: TombstonePolicy::Reject,
         min_event_time_ms: None,
         null_on_error: definition.ignore_parse_errors,
+        lenient_columns: definition.lenient_columns(),
         start,
         timestamps: definition.timestamps,
         bounded: definition.bound == Bound::Latest,

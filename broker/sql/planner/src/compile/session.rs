@@ -209,14 +209,8 @@ impl Session {
     /// Restores the settings that were stored with a statement; unknown ones are ignored.
     pub fn from_settings(settings: impl IntoIterator<Item = (String, String)>) -> Session {
         let is_known = |name: &str| {
-            [
-                MATERIALIZED_SETTING,
-                JOIN_ORDER_SETTING,
-                super::TYPE_ORIGIN_SETTING,
-                super::USUAL_TYPES_SETTING,
-                super::RELEASED_TYPES_SETTING,
-            ]
-            .contains(&name)
+            [MATERIALIZED_SETTING, JOIN_ORDER_SETTING, super::TYPE_ORIGIN_SETTING, super::RELEASED_TYPES_SETTING]
+                .contains(&name)
                 || EDITION_SETTINGS.contains(&name)
                 || name.starts_with(super::SCHEMA_SETTING_PREFIX)
                 || name.starts_with(super::FUNCTION_PREFIX)

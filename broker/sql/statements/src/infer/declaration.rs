@@ -3,7 +3,7 @@
 use leat_formats::infer::ValueSchema;
 use leat_metadata::ErrorKind;
 use leat_plan::{ColumnOrigin, Format};
-use leat_planner::compile::{Action, Definition, Dialect, RecordTypes, SourceKind};
+use leat_planner::compile::{Action, Definition, Dialect, LENIENT_OPTION, RecordTypes, SourceKind};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, COLUMNS_MAX, Define, Statement, StatementKind};
 use leat_sql_runtime::Catalog;
@@ -11,6 +11,7 @@ use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 
 use super::Context;
+use super::outliers::Outliers;
 use super::sample::Schema;
 use super::usage::{InferredSchema, Usage};
 use crate::{Event, Failure, ScriptError, schemas, settings};
@@ -35,6 +36,7 @@ pub(super) struct Declaration {
     pub(super) statement: Statement,
     /// Says that some fields have no column.
     pub(super) notice: Option<Notice>,
+    pub(super) outliers: Outliers,
 }
 
 impl Declaration {
@@ -42,6 +44,7 @@ impl Declaration {
     /// the first timestamp, or else the first date, is the event time. `None` if the values have no
     /// columns in their format.
     pub(super) fn new(
+        cx: Context<'_>,
         define: &Define,
         source: &Definition,
         schema: &Schema,
@@ -75,6 +78,7 @@ impl Declaration {
             (_, Format::Kafka) => vec![(VALUE_COLUMN.to_owned(), LogicalType::from(&schema.primitive_value))],
             _ => return Ok(None),
         };
+        let outliers = Outliers::retype(cx, source, schema, &mut fields);
         // A pattern parses a string.
         let parsed_column = option("timestamp").filter(|_| option("timestamp_format").is_some());
         for (name, data_type) in &mut fields {
@@ -88,6 +92,10 @@ impl Declaration {
             |wanted: Type| declared.iter().find(|(_, data_type)| data_type.data_type().in_millis() == wanted);
         let event_time = first_of(Type::Timestamp).or_else(|| first_of(Type::Date)).filter(|_| finds_event_time);
         options.extend(event_time.map(|(name, _)| ("timestamp", name.as_str())));
+        let lenient =
+            Vec::from_iter(declared.iter().map(|(name, _)| name.as_str()).filter(|name| outliers.is_lenient(name)));
+        let names = lenient.join(";");
+        options.extend(lenient.first().map(|_| (LENIENT_OPTION, names.as_str())));
         let notice = omitted.first().map(|(name, _)| {
             Notice::new(
                 Code::InferredColumns,
@@ -104,7 +112,7 @@ impl Declaration {
         if declared.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Declaration { statement: parse(&define.text_with(&columns, &options))?, notice }))
+        Ok(Some(Declaration { statement: parse(&define.text_with(&columns, &options))?, notice, outliers }))
     }
 }
 
@@ -188,19 +196,17 @@ pub(crate) async fn add_columns(
     let compiled = settings::compile(cx.server(), catalog, &timeless, cx.settings, false)?;
     let Action::Define { definition: source, already_exists: false, .. } = compiled.action else { return Ok(None) };
     let (name, topic) = (&source.name, &source.topic);
-    let mut inferred = if cx.can_infer() { Usage::Declaration.schema_of(cx, topic).await? } else { None };
-    if let Some(InferredSchema { schema, notices }) = &mut inferred {
-        notices.extend(super::outliers::warning(schema, topic, &Usage::Declaration, false));
-    }
+    let inferred = if cx.can_infer() { Usage::Declaration.schema_of(cx, topic).await? } else { None };
     let reason = match inferred.filter(|inferred| inferred.schema.values != ValueSchema::Empty) {
         None if !cx.can_infer() => "inferring them needs rules version 3".to_owned(),
         None => match cx.authorizer.missing_read_permission(topic) {
             Some(missing) => format!("they cannot be inferred, because {missing}"),
             None => format!("there are no readable records in topic {topic} to infer them from"),
         },
-        Some(InferredSchema { schema, notices }) => match Declaration::new(define, &source, &schema, false)? {
+        Some(InferredSchema { schema, mut notices }) => match Declaration::new(cx, define, &source, &schema, false)? {
             None => format!("they cannot be inferred from the format of the values in topic {topic}"),
-            Some(Declaration { statement, notice }) => {
+            Some(Declaration { statement, notice, outliers }) => {
+                notices.extend(outliers.warnings(topic, &Usage::Declaration));
                 let has_dialect = define.settings.iter().any(|setting| setting.name == "dialect");
                 let hint = if source.dialect == Dialect::Ksql && !has_dialect { DIALECT_HINT } else { "" };
                 let origin =

@@ -7,7 +7,7 @@ use leat_config::Overrides;
 use leat_formats::infer::ValueSchema;
 use leat_metadata::{ErrorKind, QUALIFIED_NAMES_LEVEL};
 use leat_planner::compile::{
-    ALIAS_PREFIX, Action, Aliases, Definition, FUNCTION_PREFIX, TYPE_ORIGIN_SETTING, TypeOrigin, USUAL_TYPES_SETTING,
+    ALIAS_PREFIX, Action, Aliases, Definition, FUNCTION_PREFIX, TYPE_ORIGIN_SETTING, TypeOrigin,
 };
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Identifier, Statement, StatementKind};
@@ -36,8 +36,6 @@ struct InferredStream {
     text: String,
     definition: Definition,
     extent: Extent,
-    /// See [`USUAL_TYPES_SETTING`].
-    usual_types: Option<String>,
     /// What the client has to know about the columns.
     notices: Vec<Notice>,
 }
@@ -163,15 +161,14 @@ impl InferredStream {
             let (mut definition, extent) = (compile_registered(cx, &statement).await?, schema.extent);
             types.apply_to(&mut definition);
             notices.extend(types.notice(topic));
-            return Ok(Some(InferredStream { text: statement.text, definition, extent, notices, usual_types: None }));
+            return Ok(Some(InferredStream { text: statement.text, definition, extent, notices }));
         }
-        let usual_types = super::outliers::setting(cx, &schema);
-        notices.extend(super::outliers::warning(&schema, topic, usage, usual_types.is_some()));
         let name = sql::quote_identifier(topic);
         let bare =
             declaration::parse(&format!("CREATE STREAM {name} WITH (kafka_topic='{topic}', dialect='standard')"))?;
         let StatementKind::Define(define) = &bare.kind else { return Ok(None) };
-        let Some(Declaration { statement, notice }) = Declaration::new(define, &compile(cx, &bare)?, &schema, true)?
+        let Some(Declaration { statement, notice, outliers }) =
+            Declaration::new(cx, define, &compile(cx, &bare)?, &schema, true)?
         else {
             let message = format!(
                 "the values of topic {topic} are neither JSON objects nor text, so no columns can be inferred: \
@@ -179,6 +176,7 @@ impl InferredStream {
             );
             return Err(Failure::new(ErrorKind::Invalid, message).into());
         };
+        notices.extend(outliers.warnings(topic, usage));
         let is_empty = schema.values == ValueSchema::Empty;
         let empty_notice = || {
             Notice::new(
@@ -188,14 +186,8 @@ impl InferredStream {
         };
         notices.extend(notice.or_else(|| is_empty.then(empty_notice)));
         let origin = if schema.profile.has_declared_types() { TypeOrigin::Header } else { TypeOrigin::Statement };
-        let mut settings = cx.settings.clone();
-        settings::set(&mut settings, USUAL_TYPES_SETTING, usual_types.as_ref());
         Ok(Some(InferredStream {
-            usual_types,
-            definition: Definition {
-                type_origin: origin,
-                ..compile(Context { settings: &settings, ..cx }, &statement)?
-            },
+            definition: Definition { type_origin: origin, ..compile(cx, &statement)? },
             text: statement.text,
             extent: schema.extent,
             notices,
@@ -210,9 +202,7 @@ impl InferredStream {
 
     fn can_share(&self, stored: &CatalogEntry) -> bool {
         let has_name = stored.is_inferred() && stored.statement.name == self.definition.name;
-        (has_name || stored.is_private())
-            && stored.statement.text == self.text
-            && stored.statement.settings.get(USUAL_TYPES_SETTING) == self.usual_types.as_ref()
+        (has_name || stored.is_private()) && stored.statement.text == self.text
     }
 
     /// Returns the name that it is stored under.
@@ -238,7 +228,6 @@ impl InferredStream {
         let name = &definition.name.clone();
         cx.authorizer.authorize(catalog, &define(definition))?;
         let owner = cx.authorizer.owner();
-        settings::set(&mut settings, USUAL_TYPES_SETTING, self.usual_types.as_ref());
         settings.insert(INFERRED_SETTING.to_owned(), "true".to_owned());
         settings.insert(TYPE_ORIGIN_SETTING.to_owned(), self.definition.type_origin.setting());
         let (server, caller, empty) = (cx.server(), cx.out.caller(), Catalog::default());

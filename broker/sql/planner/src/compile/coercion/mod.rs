@@ -19,8 +19,8 @@ mod value;
 use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::operands::{Usage, align, align_default, implicit, resolve, signed};
-pub use self::outliers::USUAL_TYPES_SETTING;
+pub(super) use self::operands::{Usage, align, align_default, implicit, resolve, resolve_expr, signed};
+pub use self::outliers::{LENIENT_OPTION, keeps_original_text};
 pub use self::sources::nanosecond_settings;
 pub(super) use self::sources::{annotate, is_coercible};
 pub(super) use self::value::{assigned, counted_time, encoded_type};
@@ -49,8 +49,8 @@ pub(super) enum Conversion {
     Narrow,
     /// From a `BIGINT UNSIGNED`, or an integer that is computed from one, to a `BIGINT`.
     Signed,
-    /// From the text of a column with outliers to the type of its other values. An outlier becomes null.
-    Parse(Type),
+    /// From a lenient column to text: that of its field if this is preferred, and otherwise that of its value.
+    Original,
 }
 
 /// What a number counts: the unit of a temporal type, or nanoseconds.
@@ -67,7 +67,8 @@ impl Coercion {
 
     /// Whether it needs something that the value has dropped.
     pub(super) fn reads_field(&self) -> bool {
-        matches!(self.conversion, Conversion::Field { .. } | Conversion::Count(Unit { is_nanos: true, .. }))
+        self.is_lenient()
+            || matches!(self.conversion, Conversion::Field { .. } | Conversion::Count(Unit { is_nanos: true, .. }))
     }
 
     /// Whether it gives the number for a time of this type.
@@ -86,7 +87,7 @@ impl Coercion {
             (Some(other), own) if other.conversion == *own => {
                 Some(if other.is_preferred { self } else { other.clone() })
             }
-            (_, Conversion::Count(_) | Conversion::Field { .. } | Conversion::Parse(_))
+            (_, Conversion::Count(_) | Conversion::Field { .. } | Conversion::Original)
             | (Some(_), Conversion::Time(_)) => None,
             (_, Conversion::Time(_)) => Some(self.weakened()),
             _ => Some(self),

@@ -27,8 +27,6 @@ const SINGLE_CONVERSIONS_MAX: usize = 8;
 pub(in crate::compile) enum Usage {
     /// Compares or selects them.
     Selection,
-    /// Compares them by their order.
-    Order,
     /// Casts to a number.
     Number,
     /// Takes text, or makes it.
@@ -51,8 +49,7 @@ impl Usage {
     pub(in crate::compile) fn of(expr: &ast::Expr) -> Option<Usage> {
         use ast::Expr::{Between, BinaryOp, Cast, CompoundIdentifier, Extract, Identifier, InList, Nested, Value};
         Some(match expr {
-            BinaryOp { op: BinaryOperator::Arrow, .. } | InList { .. } => Usage::Selection,
-            Between { .. } => Usage::Order,
+            BinaryOp { op: BinaryOperator::Arrow, .. } | InList { .. } | Between { .. } => Usage::Selection,
             Identifier(_) | CompoundIdentifier(_) | Value(_) | Nested(_) | BinaryOp { .. } => return None,
             Cast { data_type, .. } => match parse_type(&data_type.to_string()) {
                 Ok(Type::String) => Usage::Text,
@@ -88,8 +85,7 @@ impl Usage {
         Some(match op {
             And | Or => return None,
             Plus | Minus if matches!(right, ast::Expr::Interval(_)) => Usage::Time,
-            Eq | NotEq => Usage::Selection,
-            Lt | LtEq | Gt | GtEq => Usage::Order,
+            Eq | NotEq | Lt | LtEq | Gt | GtEq => Usage::Selection,
             StringConcat => Usage::Text,
             Minus => Usage::Subtraction,
             Divide => Usage::Integer,
@@ -100,14 +96,12 @@ impl Usage {
     fn prefers(self, coercion: &Coercion, rules: DialectRules) -> bool {
         match &coercion.conversion {
             Conversion::Time(_) => self == Usage::Time || (self == Usage::Text && coercion.is_preferred),
-            // Times have several notations, which do not sort alike.
-            Conversion::Parse(to) => self == Usage::Order && is_temporal(to),
             _ if !coercion.is_preferred => false,
             Conversion::Count(unit) => {
                 self == Usage::Number || (self == Usage::Interpolation && !unit.time.is_interval())
             }
-            Conversion::Text => self == Usage::Text,
-            Conversion::Widen => !matches!(self, Usage::Selection | Usage::Order),
+            Conversion::Text | Conversion::Original => self == Usage::Text,
+            Conversion::Widen => self != Usage::Selection,
             Conversion::Signed => self == Usage::Integer && rules.has_postgres_types,
             Conversion::Field { to, .. } => self == Usage::Bytes && *to == Type::Bytes,
             Conversion::Narrow => false,
@@ -172,6 +166,27 @@ pub(in crate::compile) fn align_default(both: [TypedExpr; 2], row: &dyn Resolver
 
 /// Gets the leading operand, if that is typed already, and compiles the others with the resolver.
 type Operation<'a> = &'a dyn Fn(&[TypedExpr], &mut dyn Resolver) -> Result<TypedExpr, Error>;
+
+/// Compiles an expression that is one operation. `TRY_CAST` of a lenient column also tries its text.
+pub(in crate::compile) fn resolve_expr(
+    usage: Usage,
+    expr: &ast::Expr,
+    resolver: &mut dyn Resolver,
+) -> Result<TypedExpr, Error> {
+    let apply: Operation<'_> = &|_, operands| compile_operation(expr, operands);
+    let mut result = resolve(usage, None, resolver, apply)?;
+    if let ast::Expr::Cast { kind: ast::CastKind::TryCast | ast::CastKind::SafeCast, expr: operand, .. } = expr
+        && usage != Usage::Text
+        && matches!(**operand, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_))
+        && let Ok(column) = compile_expr(operand, resolver)
+        && resolver.hint(&column.expr).coercion().is_some_and(Coercion::is_lenient)
+        && let Ok(parsed) = resolve(Usage::Text, None, resolver, apply)
+        && parsed.data_type == result.data_type
+    {
+        result.expr = Expr::Coalesce(vec![result.expr, parsed.expr]);
+    }
+    Ok(result)
+}
 
 /// Compiles one operation.
 pub(in crate::compile) fn resolve(

@@ -119,6 +119,7 @@ pub(in crate::compile) fn inherited(hint: &Hint, data_type: &Type) -> Vec<Option
                     Conversion::Count(_)
                         | Conversion::Time(_)
                         | Conversion::Text
+                        | Conversion::Original
                         | Conversion::Field { to: Type::String, .. }
                 )
             })]

@@ -79,8 +79,10 @@ fn annotate_source(source: &mut Definition, session: &Session) {
         };
         let (nanos, mut coercions) = (session.get(&nanosecond_setting(source, part)).unwrap_or_default(), Vec::new());
         add_coercions(&column.logical_type, &released, &path, nanos, &mut coercions);
-        for (coercion, inherited) in coercions.iter_mut().zip(&column.coercions).filter(|(it, _)| it.is_none()) {
-            coercion.clone_from(inherited);
+        for (coercion, inherited) in coercions.iter_mut().zip(&column.coercions) {
+            if coercion.is_none() || inherited.as_ref().is_some_and(Coercion::is_lenient) {
+                coercion.clone_from(inherited);
+            }
         }
         if coercions.iter().any(Option::is_some) {
             source.columns[index].coercions = coercions;

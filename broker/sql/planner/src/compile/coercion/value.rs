@@ -60,7 +60,7 @@ pub(super) fn coercion_of(hint: &Hint, data_type: &Type) -> Option<(Coercion, Ty
         (Conversion::Time(Unit { time: Type::Date, .. }), Type::Double) => Type::Timestamp,
         (Conversion::Time(unit), _) if is_number(data_type) => unit.time.clone(),
         (Conversion::Field { from, to }, _) if from == data_type => to.clone(),
-        (Conversion::Parse(to), Type::String) => to.clone(),
+        (Conversion::Original, _) if super::keeps_original_text(data_type) => Type::String,
         (Conversion::Text, Type::Bytes) => Type::String,
         (Conversion::Widen, Type::Integer) => Type::BigInt,
         (Conversion::Widen | Conversion::Narrow, Type::BigInt) => {
@@ -114,7 +114,7 @@ pub(super) fn convert(
         from => {
             let (coercion, to) = coercion_of(hint, from)?;
             let is_selected = applies(&Scalar { hint, coercion: &coercion, from, to: &to, target });
-            is_selected.then(|| TypedExpr::new(convert_scalar(value, &coercion.conversion, &to), to))
+            is_selected.then(|| TypedExpr::new(convert_scalar(value, &coercion, &to), to))
         }
     }
 }
@@ -161,7 +161,7 @@ fn convert_fields(
     (types != fields).then(|| TypedExpr::new(expr, Type::Struct(types)))
 }
 
-fn convert_scalar(value: &TypedExpr, conversion: &Conversion, to: &Type) -> Expr {
+fn convert_scalar(value: &TypedExpr, coercion: &Coercion, to: &Type) -> Expr {
     let (own, from) = (value.expr.clone(), &value.data_type);
     let cast = |operand: Expr, from: &Type, to: &Type| Expr::Cast {
         operand: operand.into(),
@@ -175,7 +175,7 @@ fn convert_scalar(value: &TypedExpr, conversion: &Conversion, to: &Type) -> Expr
         let factor = Expr::Literal(Value::Int(if unit.is_nanos { NANOS_PER_MICRO } else { 1 }));
         Expr::Arithmetic(op, NumericType::BigInt, integer.into(), factor.into())
     };
-    match conversion {
+    match &coercion.conversion {
         Conversion::Count(unit) if unit.is_nanos => encoded(value, to, scaled(Operator::Multiply, own, unit)),
         Conversion::Count(unit) => scaled(Operator::Multiply, own, unit),
         Conversion::Time(unit) if unit.time != *to => time::days_to_millis(own),
@@ -197,8 +197,9 @@ fn convert_scalar(value: &TypedExpr, conversion: &Conversion, to: &Type) -> Expr
         Conversion::Field { .. } if *to == Type::String || is_number(to) => encoded(value, to, cast(own, from, to)),
         Conversion::Field { .. } => encoded(value, to, NULL),
         Conversion::Text => conform(own, LogicalType::String),
-        Conversion::Parse(_) => {
-            Expr::Cast { operand: own.into(), from: from.clone(), to: to.clone(), lenient: true, casts: CastRules::V1 }
+        Conversion::Original => {
+            let text = if from.is_timestamp() { time::iso_text(value) } else { cast(own, from, to) };
+            if coercion.is_lenient() { encoded(value, to, text) } else { text }
         }
         Conversion::Widen => own,
         Conversion::Narrow | Conversion::Signed => cast(own, from, to),

@@ -108,7 +108,7 @@ impl Lineage {
             },
             Expr::OrNull(operand) => self.expr(operand),
             Expr::Case(branches, otherwise) => self.any_of(branches.iter().map(|it| &it.1).chain([&**otherwise])),
-            Expr::Coalesce(values) => self.any_of(values),
+            Expr::Coalesce(values) => self.any_of(values).without_original_text(),
             Expr::Field(operand, index) => match self.expr(operand) {
                 // The sum of an average that is computed from a sum and a count.
                 pair if *index == 0 && time_count(&pair).is_some() => Hint::Plain.with(pair.coercion().cloned()),
@@ -129,7 +129,8 @@ impl Lineage {
                 _ if let ("TIME_OF_DAY", [sum]) = (function.name(), &arguments[..]) => {
                     self.time_of_day(sum, &Type::Time)
                 }
-                _ => self.call(function, arguments),
+                _ if matches!(function.name(), "CHECK_SIZE" | "[]" | "[:]") => self.call(function, arguments),
+                _ => self.call(function, arguments).without_original_text(),
             },
             _ => Hint::Plain,
         }
@@ -278,7 +279,7 @@ fn output_hints(node: &Node, inputs: &[&Lineage], sources: &[&Definition]) -> Ve
 
 fn aggregated(function: Function, argument: Hint) -> Hint {
     use Function::{Attr, Earliest, Latest, Max, Min, Mode, Set, SortedList, TopK, TopKDistinct};
-    match (function, argument) {
+    match (function, argument.without_original_text()) {
         (Min | Max, Hint::Scalar(LogicalType::Postgres(PgType::VARCHAR, _))) => Hint::Plain,
         (Min | Max | Attr | Mode { .. } | Earliest { count: None, .. } | Latest { count: None, .. }, value) => value,
         (Earliest { .. } | Latest { .. } | Set { .. } | TopK { .. } | TopKDistinct { .. }, value) => value.array(),

@@ -61,6 +61,9 @@ pub(super) fn define(
         // A JSON key is an object in the standard dialect, as it is in its results.
         definition.unwrapped.key &= dialect == Dialect::Ksql || definition.key_format != Format::Json;
     }
+    if let Some(option) = Options(&define.settings).find(super::LENIENT_OPTION) {
+        definition.make_lenient(option)?;
+    }
     super::windowed_source::add_window(&options, &mut definition, session)?;
     schemas::derive_for_declaration(define, &mut definition)?;
     set_event_time(define, &options, &mut definition, session, context)?;
@@ -84,6 +87,7 @@ pub(super) fn without_columns(
     };
     // A result has the dialect of its source, so this is no option that `check` knows.
     settings.retain(|setting| setting.name != "dialect" || dialect == Dialect::Flink);
+    settings.retain(|setting| setting.name != super::LENIENT_OPTION || !session.corrections().coerces_inferred_columns);
     Options(&settings).check(dialect)?;
     if dialect == Dialect::Ksql {
         settings = session.with_ksql_defaults(&settings, true, define.name.at)?;
@@ -241,6 +245,5 @@ fn base_definition(
         constraints: Vec::new(),
         view: None,
         alias: None,
-    }
-    .with_usual_types(session))
+    })
 }

@@ -56,7 +56,7 @@ fn compile_any_size(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
         return Ok(whole);
     }
     match resolver.rules().has_coercible_columns.then(|| Usage::of(expr)).flatten() {
-        Some(usage) => coercion::resolve(usage, None, resolver, &|_, operands| compile_operation(expr, operands)),
+        Some(usage) => coercion::resolve_expr(usage, expr, resolver),
         None => compile_operation(expr, resolver),
     }
 }
