@@ -71,7 +71,10 @@ async fn a_json_schema_time_is_its_written_text_where_text_is_needed() {
         let query = format!("SELECT seen, SUBSTRING(seen, 1, 10) FROM visits {filter}");
         expect_rows(&fixture.sql, &query, json!([["2024-02-29 22:30:00.000000", "2024-03-01"]])).await;
     }
-    expect_rows(&fixture.sql, "SELECT LAG(seen, 1, 0) OVER (ORDER BY seen) FROM visits", json!([["0"]])).await;
+    for (default, expected) in [("0", "0"), ("1700000000000", "2023-11-14 22:13:20.000000")] {
+        let query = format!("SELECT LAG(seen, 1, {default}) OVER (ORDER BY seen) FROM visits");
+        expect_rows(&fixture.sql, &query, json!([[expected]])).await;
+    }
     let copy = "CREATE STREAM copied AS SELECT seen, SUBSTRING(seen, 1) AS written FROM visits";
     assert!(warns(&fixture, copy, "writes 'seen' with the inferred type").await);
     expect_rows(&fixture.sql, "SELECT written FROM copied", json!([["2024-03-01T00:30:00+02:00"]])).await;

@@ -159,7 +159,9 @@ pub(in crate::compile) fn align([left, right]: [TypedExpr; 2], rows: [&dyn Resol
 /// Like [`align`], for the value and the default of `LAG` or `LEAD`. A string takes any constant as its default.
 pub(in crate::compile) fn align_default(both: [TypedExpr; 2], row: &dyn Resolver) -> [TypedExpr; 2] {
     let [value, default] = align(both, [row, row]);
-    let is_mismatch = is_number(&default.data_type) && common_type(&value.data_type, &default.data_type).is_none();
+    let is_epoch_ms = value.data_type.is_timestamp() && default.data_type == Type::BigInt;
+    let is_mismatch =
+        !is_epoch_ms && is_number(&default.data_type) && common_type(&value.data_type, &default.data_type).is_none();
     let text = implicit(&value, row).filter(|it| is_mismatch && it.data_type == Type::String);
     [text.unwrap_or(value), default]
 }

@@ -126,10 +126,6 @@ impl Lineage {
             Expr::Call(function, arguments, context) => match context.as_deref() {
                 Some(CallContext::Logical(logical_type)) if function.result != Returns::Text => logical_type.into(),
                 _ if **function == TIME_COUNT => Hint::Plain.with(counted_time(arguments)),
-                _ if let ("TIME_OF_DAY", [sum]) = (function.name(), &arguments[..]) => {
-                    self.time_of_day(sum, &Type::Time)
-                }
-                _ if matches!(function.name(), "CHECK_SIZE" | "[]" | "[:]") => self.call(function, arguments),
                 _ => self.call(function, arguments).without_original_text(),
             },
             _ => Hint::Plain,
@@ -154,6 +150,15 @@ impl Lineage {
             (function.name(), arguments)
         {
             return Hint::merge(self.expr(all), self.expr(added).array());
+        }
+        match (function.name(), arguments) {
+            ("TIME_OF_DAY" | "TIMEADD" | "TIMESUB", [.., time]) => return self.time_of_day(time, &Type::Time),
+            ("WITH_MICROS", [_, time])
+                if let hint @ Hint::Coercible(..) = self.time_of_day(time, &Type::TimeMicros) =>
+            {
+                return hint;
+            }
+            _ => {}
         }
         if let Some(index) = adjusted_argument(function.name()).filter(|_| arguments.len() > 1) {
             return arguments

@@ -2,7 +2,7 @@
 
 use leat_values::expr::function::ENCODED_PAIRS;
 use leat_values::expr::{Expr, Lambda, LambdaOp};
-use leat_values::value::Type;
+use leat_values::value::{Type, Value};
 
 use super::row::{Row, element};
 use crate::optimize::expressions::{columns_of, size_of, substitute};
@@ -16,18 +16,22 @@ const COMPANION: usize = 1;
 
 impl Row<'_> {
     /// Turns a collection into one of pairs, and returns the type of its companion.
-    fn pair(&self, collection: &mut Expr) -> Option<Type> {
+    fn pair(&self, collection: &mut Expr, keeps_nulls: bool) -> Option<Type> {
         if size_of(collection) > PAIRED_NODES_MAX {
             return None;
         }
         let (companion, data_type) = self.companion(collection).filter(|it| it.1 != Type::Null)?;
-        *collection = Expr::Call(&ENCODED_PAIRS, vec![collection.clone(), companion], None);
+        *collection = Expr::Call(
+            &ENCODED_PAIRS,
+            vec![collection.clone(), companion, Expr::Literal(Value::Bool(keeps_nulls))],
+            None,
+        );
         Some(data_type)
     }
 
     /// Lets `rewrite` use companions in the bodies of a lambda. Returns the result of [`Row::pair`].
     fn within(&self, lambda: &mut Lambda, rewrite: &mut dyn FnMut(&Row<'_>, &mut Expr)) -> Option<Type> {
-        let (paired, captures) = (self.pair(&mut lambda.collection), lambda.captures.len());
+        let (paired, captures) = (self.pair(&mut lambda.collection, false), lambda.captures.len());
         let parameters = |body: &Expr, of_array: usize| match &paired {
             Some(collection) => of_array + usize::from(matches!(collection, Type::Map(..))),
             // A body that converts uses its last capture.
@@ -72,7 +76,7 @@ impl Row<'_> {
     /// [`Row::replace`] for a lambda or a sort.
     pub(super) fn replace_collection(&self, expr: &mut Expr) -> Option<Type> {
         let paired = match expr {
-            Expr::Call(_, arguments, _) => self.pair(arguments.first_mut()?)?,
+            Expr::Call(_, arguments, _) => self.pair(arguments.first_mut()?, true)?,
             Expr::Lambda(lambda) if is_resolved_filter(lambda) => {
                 let Expr::Lambda(filter) = &lambda.collection else { return None };
                 let (_, paired) = self.companion(unpaired(&filter.collection)?)?;

@@ -71,9 +71,14 @@ pub static CONFORM: Function = strict(&["CONFORM"], &[Any], Returns::First, Eval
 pub static ENCODED_FIELD: Function =
     strict(&["ENCODED_FIELD"], &[Any, Any, Text], Returns::First, Eval::Plain(|v| Ok(Value::clone(&v[1]))));
 
-/// Replaces each element of an array or map, except for nulls, by a struct of it and its counterpart in a second one.
-pub static ENCODED_PAIRS: Function =
-    strict(&["ENCODED_PAIRS"], &[Any, Any], Returns::First, Eval::Plain(|v| Ok(pairs(&v[0], &v[1]))));
+/// Replaces each element of an array or map by a struct of it and its counterpart in a second one. If the
+/// third argument is true, a null stays null, so that it sorts as one.
+pub static ENCODED_PAIRS: Function = strict(
+    &["ENCODED_PAIRS"],
+    &[Any, Any, Any],
+    Returns::First,
+    Eval::Plain(|v| Ok(pairs(&v[0], &v[1], v[2].as_bool() == Some(true)))),
+);
 
 /// Returns a number. The other arguments tell the compiler which type it counts, and whether in nanoseconds.
 pub static TIME_COUNT: Function =
@@ -122,9 +127,9 @@ pub(super) const fn strict(
     Function { semantics: Semantics::Strict, ..function_with(names, parameters, result, eval, ("", "")) }
 }
 
-fn pairs(own: &Value, encoded: &Value) -> Value {
+fn pairs(own: &Value, encoded: &Value, keeps_nulls: bool) -> Value {
     let pair = |(own, encoded): (&Value, &Value)| match own {
-        Value::Null => Value::Null,
+        Value::Null if keeps_nulls => Value::Null,
         _ => Value::Struct([own.clone(), encoded.clone()].into()),
     };
     match (own, encoded) {
