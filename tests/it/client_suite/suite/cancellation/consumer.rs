@@ -27,6 +27,7 @@ cases! {
     Consumer::beginning_offsets => beginning_offsets,
     Consumer::end_offsets => end_offsets,
     Consumer::offsets_for_times => offsets_for_times,
+    Consumer::find_last_records => find_last_records,
     Consumer::are_in_history => are_in_history,
     Consumer::close => close,
     Consumer::try_close => try_close,
@@ -193,6 +194,17 @@ async fn end_offsets(bootstrap: String) {
     let result = at_every_point(async |point| drop_at(point, consumer.end_offsets(&partition)).await).await.unwrap();
     assert_eq!(result[&partition[0]], 100);
     consumer.close().await;
+}
+
+async fn find_last_records(bootstrap: String) {
+    let (topic, reader) = reader(&bootstrap).await;
+    let ends = reader.end_offsets(&[first(&topic)]).await.unwrap();
+    let find = async |point| {
+        let consumer = Consumer::builder().bootstrap(&bootstrap).build().await.unwrap();
+        drop_at(point, consumer.find_last_records(&ends, 3)).await
+    };
+    assert_eq!(at_every_point(find).await.unwrap()[&first(&topic)], 97);
+    reader.close().await;
 }
 
 async fn offsets_for_times(bootstrap: String) {

@@ -14,6 +14,7 @@ cases! {
     Producer::commit_offsets => commit_offsets,
     Producer::commit_records => commit_records,
     Producer::commit_transaction => commit_transaction,
+    Producer::commit_and_await_markers => commit_and_await_markers,
     Producer::abort_transaction => abort_transaction,
 }
 
@@ -135,6 +136,27 @@ async fn commit_transaction(bootstrap: String) {
         .await
         .unwrap();
     }
+    processor.close().await;
+}
+
+async fn commit_and_await_markers(bootstrap: String) {
+    let mut processor = Processor::new(bootstrap).await;
+    let mut number = 0;
+    let has_markers = at_every_point(async |point| {
+        number += 1;
+        processor.begin(number).await;
+        let offsets = [(first(&processor.source), (number as i64).into())];
+        processor.producer.commit_offsets(&processor.consumer, offsets).await.unwrap();
+        let result = drop_at(point, processor.producer.commit_and_await_markers()).await;
+        if result.is_none() {
+            // This fails if the dropped future was only waiting for the markers.
+            let _ = processor.producer.commit_transaction().await;
+        }
+        processor.check_outcome(true, number, number as i64).await;
+        result
+    })
+    .await;
+    assert!(has_markers.unwrap());
     processor.close().await;
 }
 
