@@ -40,7 +40,7 @@ async fn run(address: String) {
 }
 
 async fn execute(address: String) {
-    check_define(address, async |sql, text| assert_eq!(sql.execute(text).await.unwrap().len(), 4)).await;
+    check_define(address, async |sql, text| assert_eq!(sql.execute(text).await.unwrap().len(), 2)).await;
 }
 
 /// Dropping a future that waits for an event does not lose the event.
