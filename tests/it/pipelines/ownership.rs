@@ -171,3 +171,84 @@ async fn an_inferred_stream_serves_only_its_readers_and_ends_with_them() {
     }
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_definition_takes_along_only_the_topic_that_it_created() {
+    if skip_unless_leat("a_definition_takes_along_only_the_topic_that_it_created") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    fixture.sql.set("wait", "60 s");
+
+    let admin = Admin::builder().bootstrap(fixture.broker.bootstrap()).build().await.expect("an admin");
+    fixture.execute("CREATE TABLE notes (a INT); DROP TABLE notes; CREATE TABLE notes (a INT);").await;
+    admin.delete_topics(&["notes"]).await.expect("a response").remove(0).expect("a deletion");
+    create_topic(&fixture, "notes", 1).await;
+    fixture.send("notes", 0, r#"{"a":1}"#).await;
+    fixture.execute("DROP TABLE notes;").await;
+    assert_eq!(json!(fixture.rows("SELECT a FROM notes;").await), json!([[1]]));
+
+    fixture.execute(VOTES).await;
+    admin.create_topic(NewTopic::new("tally").partitions(3).config("retention.ms", "12345678")).await.expect("a topic");
+    let view = |column: &str| {
+        format!(
+            "CREATE OR REPLACE MATERIALIZED VIEW tally AS SELECT who, COUNT(*) AS {column} FROM votes GROUP BY who;
+             SELECT * FROM tally;"
+        )
+    };
+    fixture.execute(&format!("{} {} DROP MATERIALIZED VIEW tally;", view("n"), view("m"))).await;
+    let notices = fixture.execute(&view("n")).await.concat();
+    assert!(notices.contains("retention.ms=12345678"), "{notices}");
+    fixture.send("tally", 2, r#"{"n":7}"#).await;
+    fixture.execute("DROP MATERIALIZED VIEW tally; ASSERT TOPIC tally WITH (partitions=3);").await;
+    assert_eq!(json!(fixture.rows("SELECT MAX(n) FROM tally;").await), json!([[7]]));
+
+    admin.delete_topics(&["tally"]).await.expect("a response").remove(0).expect("a deletion");
+    create_topic(&fixture, "tally", 1).await;
+    fixture.execute(&view("n")).await;
+    fixture.execute("DROP MATERIALIZED VIEW tally DELETE TOPIC; ASSERT NOT EXISTS TOPIC tally;").await;
+    admin.close().await;
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_can_be_declared_while_views_keep_its_inferred_columns() {
+    if skip_unless_leat("a_topic_can_be_declared_while_views_keep_its_inferred_columns") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    fixture.sql.set("wait", "60 s");
+
+    for (topic, create) in
+        [("a", "CREATE STREAM"), ("b", "CREATE OR REPLACE STREAM"), ("c", "CREATE STREAM IF NOT EXISTS")]
+    {
+        create_topic(&fixture, topic, 1).await;
+        fixture.send(topic, 0, r#"{"n":1}"#).await;
+        let script = format!(
+            "CREATE VIEW {topic}1 AS SELECT * FROM {topic}; CREATE VIEW {topic}2 AS SELECT * FROM {topic}1;
+             {create} {topic} (n STRING) WITH (kafka_topic='{topic}', value_format='JSON');"
+        );
+        fixture.execute(&script).await;
+        assert_eq!(json!(fixture.rows(&format!("SELECT n FROM {topic};")).await), json!([["1"]]));
+        assert_eq!(json!(fixture.rows(&format!("SELECT n FROM {topic}2;")).await), json!([[1]]));
+    }
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replacement_is_told_how_to_get_a_new_field_of_an_undeclared_topic() {
+    if skip_unless_leat("a_replacement_is_told_how_to_get_a_new_field_of_an_undeclared_topic") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    fixture.sql.set("wait", "60 s");
+
+    create_topic(&fixture, "fares", 1).await;
+    fixture.send("fares", 0, r#"{"price":2}"#).await;
+    fixture.execute("CREATE STREAM prices AS SELECT price FROM fares;").await;
+    fixture.send("fares", 0, r#"{"price":2,"zone":1}"#).await;
+    let replacement = "CREATE OR REPLACE STREAM prices AS SELECT price, zone FROM fares;";
+    assert_refused(&mut fixture, replacement, "ALTER STREAM fares ADD COLUMN").await;
+    fixture.execute(&format!("ALTER STREAM fares ADD COLUMN zone BIGINT; {replacement}")).await;
+    fixture.stop();
+}

@@ -15,7 +15,6 @@ use leat_planner::compile::{self, Action, Aliases, MATERIALIZED_SETTING};
 pub use self::dependencies::source_names;
 pub use self::entry::CatalogEntry;
 use self::entry::Observer;
-pub use self::inferred::PRIVATE_QUALIFIER;
 use super::stored::{self, CompiledText};
 use super::{AuthContext, CatalogError, view_topics};
 
@@ -86,8 +85,9 @@ impl Catalog {
         if !auth.is_admin() {
             Arc::make_mut(&mut self).hide_unauthorized(auth);
         }
-        let own =
-            self.all_including_hidden().filter(|entry| auth.is_creator_of(&entry.statement) && !entry.is_private());
+        let own = self
+            .all_including_hidden()
+            .filter(|entry| auth.is_creator_of(&entry.statement) && !entry.is_private() && !self.is_superseded(entry));
         let aliases = Aliases::of(own.filter_map(CatalogEntry::definition));
         if aliases != self.definitions.aliases {
             Arc::make_mut(&mut self).definitions.aliases = aliases;

@@ -26,7 +26,7 @@ use leat_metadata::{Image, Statement};
 use leat_plan::Source;
 use leat_planner::compile::{Action, Definition, FunctionAction, JOINED_SUFFIX};
 
-pub use self::catalog::{Catalog, CatalogEntry, INFERRED_SETTING, ORPHANED_SETTING, PRIVATE_QUALIFIER, source_names};
+pub use self::catalog::{Catalog, CatalogEntry, INFERRED_SETTING, ORPHANED_SETTING, source_names};
 pub use self::error::CatalogError;
 pub use self::lineage::{Lineage, cycles, feeds};
 pub use self::stages::StageTasks;

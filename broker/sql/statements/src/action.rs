@@ -91,7 +91,10 @@ pub(super) async fn execute(
         Action::Upgrade(name) => boxed(upgrade::run(pipelines, catalog, &name, out)).await,
         Action::Terminate(name) => boxed(drop::terminate(pipelines, catalog, name.as_deref(), out)).await,
         Action::Drop { name, is_missing: true, .. } => out.send(Event::Done(format!("{name} does not exist."))).await,
-        Action::Drop { name, delete_topic, .. } => boxed(drop::run(pipelines, catalog, &name, delete_topic, out)).await,
+        Action::Drop { name, delete_topic, .. } => {
+            let fate = if delete_topic { drop::TopicFate::Deleted } else { drop::TopicFate::Kept };
+            boxed(drop::run(pipelines, catalog, &name, fate, out)).await
+        }
         Action::Advance { stream, topic, to_ms } => {
             boxed(control::advance(pipelines, (&stream, &topic), to_ms, wait, out)).await
         }

@@ -144,11 +144,15 @@ impl NewPipeline {
         match old {
             Some(old) if old.statement.topics.is_some() => {
                 is_cleared = restart::replaces_all_rows(pipelines, old, new).await?;
-                drop::run(pipelines, catalog, name, false, out).await?;
+                drop::run(pipelines, catalog, name, drop::TopicFate::Kept, out).await?;
                 if is_cleared {
                     progress::wait_until_ended(pipelines, old.statement.number).await;
                     if old.definition().is_some_and(|old| definition.recreates_topic_of(old)) {
+                        let image = server.image();
                         super::topics::delete(server, out.caller(), &[topic.clone().into()]).await?;
+                        if let Some(borrowed) = super::ownership::borrowed_topic(&image, old) {
+                            super::topics::recreate(server, out.caller(), borrowed).await?;
+                        }
                         out.add_outcome(format!(
                             "Topic {topic} is created anew, because its columns or formats change."
                         ));

@@ -1,6 +1,7 @@
 //! Statements that define streams, tables, views and types, which have no pipeline.
 
 use leat_metadata::record::{StatementDropped, StatementStored};
+use leat_metadata::topics::NewTopic;
 use leat_metadata::{ErrorKind, Kind, Record};
 use leat_node::server::Server;
 use leat_planner::compile::{Corrections, Definition, SourceKind};
@@ -11,10 +12,11 @@ use leat_sql_runtime::Pipelines;
 use leat_values::logical::LogicalType;
 
 use super::authorization::SqlAuthorizer;
+use super::infer::stored_streams;
 use super::readers::{self, Readers};
 use super::stored::{StoredStatement, commit, store};
 use super::topics::{self, new_topic};
-use super::{Event, EventSender, Failure, ScriptError, progress, views};
+use super::{Event, EventSender, Failure, ScriptError, ownership, progress, views};
 
 /// Defines a stream or a table over a topic.
 pub(super) async fn create_source(
@@ -25,7 +27,14 @@ pub(super) async fn create_source(
     out: &EventSender,
 ) -> Result<(), ScriptError> {
     let (server, kind, name) = (&pipelines.server, kind_name(definition), &definition.name);
-    let (record, readers) = check_definition(pipelines, stored, name, replaces).await?;
+    let checked = check_definition(pipelines, stored, name, replaces).await;
+    // The views over an inferred stream follow a replacement if they can, and otherwise keep their columns.
+    let (record, readers) = match stored_streams::move_aside(pipelines, name) {
+        Some(moved) if !replaces || checked.is_err() => {
+            (StatementStored { replaces: true, ..stored.record(name) }, Readers::default().followed_by(moved))
+        }
+        _ => checked?,
+    };
     if server.image().topic(&definition.topic).is_none() {
         let auto_create = server.config().auto_create_topics_enable || definition.owns_topic;
         let Some(partitions) = definition.partitions.or(auto_create.then_some(-1)) else {
@@ -42,7 +51,8 @@ pub(super) async fn create_source(
             configs.push(("retention.ms", "-1"));
         }
         let request = new_topic(&definition.topic, partitions, definition.replicas.unwrap_or(-1), &configs);
-        topics::create(server, out.caller(), &request).await?;
+        let creator = definition.owns_topic.then(|| ownership::creator_name(definition));
+        topics::create(server, out.caller(), &NewTopic { created_by: creator.as_deref(), ..request }).await?;
         if !definition.owns_topic {
             out.add_outcome(format!("Topic {} is created.", definition.topic));
         } else if has_upserts {

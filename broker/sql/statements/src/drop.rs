@@ -13,17 +13,51 @@ use leat_sql_runtime::{Catalog, CatalogEntry, ORPHANED_SETTING, Pipelines};
 use leat_values::SqlState;
 
 use super::stored::{StoredStatement, store_all, to_record};
-use super::{Event, EventSender, Failure, ScriptError, boxed, connectors, pipeline_topics, schemas, topics};
+use super::{
+    Event, EventSender, Failure, ScriptError, boxed, connectors, ownership, pipeline_topics, restart, schemas, topics,
+};
+
+/// What becomes of the topic of a dropped definition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TopicFate {
+    Kept,
+    /// It is deleted, and created again with its settings.
+    Emptied,
+    Deleted,
+}
+
+/// Drops a definition whose topic goes with it even without `DELETE TOPIC`, unless that is somebody else's.
+pub(super) async fn with_own_topic(
+    pipelines: &Pipelines,
+    catalog: &Catalog,
+    name: String,
+    out: &EventSender,
+) -> Result<(), ScriptError> {
+    let (server, image, dropped) = (&pipelines.server, pipelines.server.image(), catalog.find(&name)?);
+    let Some(topic) = ownership::borrowed_topic(&image, dropped) else {
+        return boxed(run(pipelines, catalog, &name, TopicFate::Deleted, out)).await;
+    };
+    // A materialized view can only be created again over an empty topic.
+    let has_only_results =
+        dropped.statement.topics.is_some() && !restart::has_foreign_rows(server, topic, dropped).await?;
+    let (fate, outcome) =
+        if has_only_results { (TopicFate::Emptied, "is only emptied") } else { (TopicFate::Kept, "keeps its records") };
+    boxed(run(pipelines, catalog, &name, fate, out)).await?;
+    let topic = &topic.name;
+    let message =
+        format!("Topic {topic} {outcome}, because {name} did not create it. `leat topic delete {topic}` deletes it.");
+    out.send(Event::Notice(Notice::new(Code::Topic, message))).await
+}
 
 /// Drops a stream, a table, a view or a pipeline.
 pub(super) async fn run(
     pipelines: &Pipelines,
     catalog: &Catalog,
     name: &str,
-    delete_topic: bool,
+    fate: TopicFate,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
-    let dropped = catalog.find(name)?;
+    let (dropped, delete_topic) = (catalog.find(name)?, fate != TopicFate::Kept);
     check_unread(pipelines, &dropped.statement, false)?;
     let (server, mut successors) = (&pipelines.server, Vec::new());
     let current = pipelines.catalog(&server.image());
@@ -41,7 +75,7 @@ pub(super) async fn run(
     for view in current.dependents(&dropped.statement).into_iter().filter(|it| is_terminated_view(it)) {
         successors.extend(over_its_topic(server, view).map(|record| StatementStored { replaces: true, ..record }));
     }
-    let removal = boxed(remove(pipelines, catalog, dropped, successors, delete_topic, out));
+    let removal = boxed(remove(pipelines, catalog, dropped, successors, fate, out));
     connectors::drop_table(pipelines, &dropped.statement.name, removal, out).await?;
     out.send(Event::Done(format!("{} is dropped.", dropped.statement.name))).await
 }
@@ -79,7 +113,7 @@ async fn remove(
     catalog: &Catalog,
     dropped: &CatalogEntry,
     successors: Vec<StatementStored>,
-    delete_topic: bool,
+    fate: TopicFate,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
     let (server, statement, name) = (&pipelines.server, &dropped.statement, &dropped.statement.name);
@@ -92,7 +126,7 @@ async fn remove(
     let mut unused: Vec<Uuid> = statement.topics.iter().filter_map(|topics| topics.partials).collect();
     let join_topics = join_statement.iter().filter_map(|join_statement| join_statement.topics.as_ref());
     unused.extend(join_topics.flat_map(|topics| [Some(topics.output), topics.partials]).flatten());
-    let mut notices = Vec::new();
+    let (mut notices, delete_topic) = (Vec::new(), fate != TopicFate::Kept);
     if delete_topic {
         unused.extend(own_topics(server, catalog, dropped, &mut notices).await);
     }
@@ -102,7 +136,10 @@ async fn remove(
         topics::delete(server, out.caller(), &names).await?;
     }
     if let Some(definition) = dropped.definition().filter(|_| delete_topic) {
-        out.send_notices(schemas::delete_subjects(server, out.caller(), definition).await).await?;
+        notices.extend(schemas::delete_subjects(server, out.caller(), definition).await);
+    }
+    if let Some(topic) = ownership::borrowed_topic(&image, dropped).filter(|_| fate == TopicFate::Emptied) {
+        topics::recreate(server, out.caller(), topic).await?;
     }
     out.send_notices(notices).await
 }
@@ -204,7 +241,7 @@ async fn replace_by_successor(
         let record = StoredStatement::of(server, &view.statement).record(&view.statement.name);
         successors.push(StatementStored { replaces: true, ..record });
     }
-    remove(pipelines, catalog, entry, successors, false, out).await?;
+    remove(pipelines, catalog, entry, successors, TopicFate::Kept, out).await?;
     Ok(stays_defined)
 }
 

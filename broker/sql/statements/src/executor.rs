@@ -283,6 +283,10 @@ impl Executor<'_> {
             {
                 boxed(connectors::create_table(pipelines, &stored, define, definition, replaces, out))
             }
+            (
+                sql::StatementKind::Drop { delete_topic: false, .. },
+                Action::Drop { name, is_missing: false, delete_topic: true, .. },
+            ) => boxed(crate::drop::with_own_topic(pipelines, catalog, name, out)),
             (_, action) => boxed(execute(pipelines, &self.authorizer, catalog, &stored, action, until_end, out)),
         };
         boxed(upstream.report_with(execution, out)).await?;

@@ -1,13 +1,13 @@
 //! Decides whether a definition may write an existing topic that merely has its name. A statement
-//! that sets `kafka_topic` has chosen its topic, and is not checked.
+//! that sets `kafka_topic` has chosen its topic, and is not checked. Also decides whose topic it is to delete.
 
 use leat_metadata::acl::{Operation, Pattern, Permission, Resource};
 use leat_metadata::{ErrorKind, Image, Topic};
-use leat_planner::compile::Action;
+use leat_planner::compile::{Action, Corrections, Definition};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Statement, StatementKind};
 use leat_sql_catalog::{feeds, types_of};
-use leat_sql_runtime::Pipelines;
+use leat_sql_runtime::{CatalogEntry, Pipelines};
 
 use super::{Failure, topic_rows};
 
@@ -58,6 +58,23 @@ pub(super) fn check_acyclic(image: &Image, action: &Action) -> Result<(), Failur
          name, or add WITH (kafka_topic='{name}') if that is intended"
     );
     Err(Failure::new(ErrorKind::Invalid, message))
+}
+
+/// What [`Topic::created_by`] is for a definition's own topic. A table of inserted rows differs from a
+/// query of its name, which must not take those rows for its results.
+pub(super) fn creator_name(definition: &Definition) -> String {
+    if definition.owns_topic { format!("TABLE {}", definition.name) } else { definition.name.clone() }
+}
+
+/// The topic of a definition, if it is known that something else has created it.
+pub(super) fn borrowed_topic<'a>(image: &'a Image, entry: &CatalogEntry) -> Option<&'a Topic> {
+    let definition = entry.definition().filter(|it| it.connector.is_none())?;
+    let topic = image.topic(&definition.topic)?;
+    let is_borrowed = match &topic.created_by {
+        Some(creator) => *creator != creator_name(definition),
+        None => Corrections::of(&entry.statement.settings).records_topic_creator,
+    };
+    is_borrowed.then_some(topic)
 }
 
 /// Whether the definition with a topic's name has created it.

@@ -88,7 +88,8 @@ async fn compile(
         boxed(system_catalog::add_to(cx, &mut catalog, statement)).await?;
         result = compile(&catalog);
     }
-    let (mut compiled, parameters) = result?;
+    let (mut compiled, parameters) =
+        result.map_err(|failure| infer::stored_streams::explain(cx, &catalog, statement, failure))?;
     // The first plan shows which columns of which topics the statement reads.
     if let Some(graph) = compiled.action.graph().filter(|graph| needs_statistics(graph)) {
         let sources = graph.sources().filter(|source| cx.authorizer.can_read(&source.topic)).collect();

@@ -42,13 +42,12 @@ pub(super) async fn check_starts_empty(
     if let Some(old) = old
         && replaces_all_rows(pipelines, old, new).await?
     {
-        let is_foreign = |row: &Row| !row.writer.is_some_and(|it| is_own_writer(&image, topic, old, it));
         if old.definition().is_some_and(|old| new.definition.recreates_topic_of(old))
-            && topic_rows::find(server, topic, is_foreign).await?.is_some()
+            && has_foreign_rows(server, topic, old).await?
         {
             let message = format!(
                 "other columns or formats need a new topic, but topic {name} has rows that others wrote: choose \
-                 another with WITH (kafka_topic='...'), or delete them with DROP MATERIALIZED VIEW"
+                 another with WITH (kafka_topic='...'), or delete them with DROP MATERIALIZED VIEW ... DELETE TOPIC"
             );
             return Err(Failure::new(ErrorKind::Conflict, message));
         }
@@ -62,6 +61,13 @@ pub(super) async fn check_starts_empty(
          delete the topic, or choose another with WITH (kafka_topic='...')"
     );
     Err(Failure::new(ErrorKind::Conflict, message))
+}
+
+/// Whether a topic has other rows than the results of `old`.
+pub(super) async fn has_foreign_rows(server: &Server, topic: &Topic, old: &CatalogEntry) -> Result<bool, Failure> {
+    let image = server.image();
+    let is_foreign = |row: &Row| !row.writer.is_some_and(|it| is_own_writer(&image, topic, old, it));
+    Ok(topic_rows::find(server, topic, is_foreign).await?.is_some())
 }
 
 /// Whether a plan starts at EARLIEST, and retention has deleted nothing from its sources.

@@ -7,7 +7,7 @@ use leat_config::Overrides;
 use leat_metadata::ErrorKind;
 use leat_planner::compile::{ALIAS_PREFIX, Action, Aliases, Compiled, Definition};
 use leat_planner::notice::{Code, Notice};
-use leat_planner::sql::{Identifier, Statement, StatementKind};
+use leat_planner::sql::{Identifier, ObjectKind, Statement, StatementKind};
 use leat_sql_catalog::CatalogError;
 use leat_sql_catalog::names::{declaration, needs_qualified_name};
 use leat_sql_catalog::shadows::Shadow;
@@ -32,7 +32,12 @@ pub(super) fn resolve_names(
             if name.schema.is_some() && catalog.definitions.iter().any(|it| name.matches(&it.name)) {
                 Arc::make_mut(catalog).definitions.aliases = Aliases::default();
             }
-            let deleted = matches!(statement.kind, StatementKind::Drop { delete_topic: true, .. }).then_some(name);
+            let deleted = matches!(
+                statement.kind,
+                StatementKind::Drop { delete_topic: true, .. }
+                    | StatementKind::Drop { kind: ObjectKind::MaterializedView, .. }
+            )
+            .then_some(name);
             deleted.map_or(Ok(()), |name| check_not_ignored(authorizer, catalog, name))?;
             (Vec::new(), deleted)
         }

@@ -90,6 +90,14 @@ pub(super) async fn delete(server: &Server, caller: &Caller, names: &[Str]) -> R
     deleted.map_err(|(name, error)| failure(&name, &error))
 }
 
+/// Creates a deleted topic again, with its settings and its numbers of partitions and replicas.
+pub(super) async fn recreate(server: &Server, caller: &Caller, old: &Topic) -> Result<(), Failure> {
+    let configs = Vec::from_iter(old.configs.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    let replicas = old.partition(0).and_then(|it| i16::try_from(it.replicas.len()).ok()).unwrap_or(-1);
+    let request = new_topic(&old.name, old.partition_count(), replicas, &configs);
+    create(server, caller, &NewTopic { created_by: old.created_by.as_deref(), ..request }).await.map(drop)
+}
+
 fn failure(topic: &str, error: &leat_admin::Error) -> Failure {
     Failure::new(error.kind(), format!("topic '{topic}': {error}"))
 }

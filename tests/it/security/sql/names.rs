@@ -333,3 +333,12 @@ async fn a_view_adopts_an_empty_topic_only_for_the_writer_that_its_acls_name() {
         assert!(notices.contains(outcome), "{user}: {notices}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_later_declaration_applies_to_a_reader_whose_view_has_inferred_the_topic() {
+    let fixture = fixture().await;
+    fixture.run("bob", "CREATE VIEW amounts AS SELECT amount FROM purchases").await;
+    fixture.run("admin", &declare("purchases", "shop STRING, amount AS 1", "purchases")).await;
+    assert_eq!(fixture.value("bob", TOTAL).await, 2);
+    assert_eq!(fixture.value("bob", "SELECT SUM(amount) FROM amounts").await, 30);
+}

@@ -8,7 +8,7 @@ use super::{Catalog, CatalogEntry, INFERRED_SETTING};
 use crate::CatalogError;
 
 /// Followed by a number, qualifies a further stream of one topic: `orders@inferred.2`.
-pub const PRIVATE_QUALIFIER: &str = "inferred.";
+const PRIVATE_QUALIFIER: &str = "inferred.";
 
 impl CatalogEntry {
     /// Whether it is a stream that nobody has declared.
@@ -54,6 +54,27 @@ impl Catalog {
             entry.define(&mut self.definitions);
             entry.definition().into_iter().for_each(|stream| self.definitions.aliases.add(stream));
         }
+    }
+
+    /// A free qualifier for a further stream of a topic.
+    pub fn private_qualifier(&self, topic: &str) -> String {
+        let mut qualifiers = (2_u64..).map(|number| format!("{PRIVATE_QUALIFIER}{number}"));
+        qualifiers.find(|it| self.entry_named(&format!("{topic}@{it}")).is_none()).unwrap_or_default()
+    }
+
+    /// Frees the name of an inferred stream, for the statement that declares it.
+    pub fn deselect_stream(&mut self, name: &str) {
+        self.definitions.remove(name);
+        self.entries.iter_mut().filter(|it| it.statement.name == name).for_each(|it| it.is_unused = true);
+    }
+
+    /// Whether an entry is an inferred stream whose alias has since been declared for everyone.
+    pub(super) fn is_superseded(&self, entry: &CatalogEntry) -> bool {
+        let Some(stream) = entry.definition().filter(|_| entry.is_inferred()) else { return false };
+        let has_name = |it: &Definition| {
+            it.name == stream.topic || (it.topic == stream.topic && it.name.eq_ignore_ascii_case(&it.topic))
+        };
+        self.definitions.iter().any(|it| has_name(it) && self.inferred_entry(it).is_none())
     }
 
     pub(super) fn remove_unused_streams(&mut self) {

@@ -145,6 +145,8 @@ pub struct Corrections {
     // Revision 1.
     /// An inferred column has one type, and is converted by the operations that need another.
     pub coerces_inferred_columns: bool,
+    /// A topic that the statement has created for itself says so.
+    pub records_topic_creator: bool,
     /// A hint other than `OPTIONS` is applied or ignored. A refusal would select rules version 2.
     pub accepts_flink_hints: bool,
     /// `\w`, `\d` and `\s` match only ASCII.
@@ -243,6 +245,7 @@ impl Corrections {
             has_random: revision >= 1,
             has_quoted_calls: revision >= 1,
             coerces_inferred_columns: revision >= 1 && is_revised && version >= 3,
+            records_topic_creator: revision >= 1 && is_revised && version >= 3,
             accepts_flink_hints: revision >= 1,
         }
     }

@@ -225,6 +225,7 @@ fn compile_kind(
             }
             check_dropped_name(name, catalog)?;
             let delete_topic = *delete_topic
+                || *kind == ObjectKind::MaterializedView
                 || (matches!(kind, ObjectKind::Table | ObjectKind::Stream)
                     && catalog.find(name).is_some_and(|it| it.owns_topic))
                 || (*kind == ObjectKind::View && catalog.find(name).is_some_and(|it| it.is_materialized_view));

@@ -377,7 +377,7 @@ fn drop_statement(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
     };
     let if_exists = cursor.consume(&["IF", "EXISTS"]);
     let name = cursor.expect_relation_name("a name")?;
-    let delete_topic = cursor.consume(&["DELETE", "TOPIC"]) || kind == ObjectKind::MaterializedView;
+    let delete_topic = cursor.consume(&["DELETE", "TOPIC"]);
     // With either, the statement fails if others depend on the object.
     let _ = cursor.consume(&["RESTRICT"]) || cursor.consume(&["CASCADE"]);
     Ok(StatementKind::Drop { kind, name, if_exists, delete_topic })

@@ -4,20 +4,30 @@
 use std::sync::Arc;
 
 use leat_metadata::acl::Operation;
-use leat_metadata::record::StatementDropped;
-use leat_metadata::{Kind, QUALIFIED_NAMES_LEVEL, Record};
-use leat_planner::compile::Definition;
-use leat_planner::sql::{Identifier, Statement, StatementKind};
+use leat_metadata::record::{StatementDropped, StatementStored};
+use leat_metadata::{Image, Kind, QUALIFIED_NAMES_LEVEL, Record};
+use leat_planner::compile::{Aliases, Definition};
+use leat_planner::sql::{self, Identifier, Statement, StatementKind};
 use leat_sql_catalog::source_names;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
+use leat_values::SqlState;
 
 use super::Context;
 use crate::authorization::SqlAuthorizer;
+use crate::stored::StoredStatement;
 use crate::{Failure, settings, stored};
 
 /// Makes the names in a statement mean the stored streams that it needs: those of the statement that
-/// it continues, and an unused one that it drops or advances.
+/// it continues, and an unused one that it drops or advances. A declaration sees none that can make way.
 pub(crate) fn select(authorizer: &SqlAuthorizer<'_>, catalog: &mut Arc<Catalog>, statement: &Statement) {
+    if let StatementKind::Define(define) = &statement.kind
+        && !define.or_replace
+        && let Some(name) = catalog.definitions.find(&define.name).map(|it| it.name.clone())
+        && name == define.name.text
+        && movable_stream(&authorizer.server.image(), catalog, &name).is_some()
+    {
+        Arc::make_mut(catalog).deselect_stream(&name);
+    }
     let streams = match &statement.kind {
         StatementKind::Drop { name, .. } | StatementKind::Advance { stream: name, .. } => {
             Vec::from_iter(unused_stream(authorizer, catalog, name))
@@ -91,4 +101,60 @@ pub(super) fn removals(pipelines: &Pipelines, matches: impl Fn(&str) -> bool) ->
 pub(crate) async fn release_name(pipelines: &Pipelines, name: &str) -> Result<(), Failure> {
     let records = removals(pipelines, |other| other.eq_ignore_ascii_case(name));
     if records.is_empty() { Ok(()) } else { stored::commit_all(&pipelines.server, records).await }
+}
+
+/// The inferred stream with a topic's name, if it can get another: the plan of a pipeline would name it.
+fn movable_stream<'a>(image: &Image, catalog: &'a Catalog, name: &str) -> Option<&'a CatalogEntry> {
+    let stream = catalog.inferred_entry(catalog.definitions.get(name).filter(|it| it.alias.is_none())?)?;
+    let has_only_views = catalog.dependents(&stream.statement).iter().all(|it| it.statement.is_virtual_view());
+    (has_only_views && image.level() >= QUALIFIED_NAMES_LEVEL).then_some(stream)
+}
+
+/// The records that give the views over a [`movable_stream`] a private copy, so that its name can be declared.
+pub(crate) fn move_aside(pipelines: &Pipelines, name: &str) -> Option<Vec<Record>> {
+    let image = pipelines.server.image();
+    let catalog = pipelines.catalog(&image);
+    let stream = movable_stream(&image, &catalog, name)?;
+    let mut copy = stream.definition()?.clone();
+    copy.qualify(&catalog.private_qualifier(name));
+    let store_as = |old: &leat_metadata::Statement, new_name: &str| {
+        let mut settings = old.settings.clone();
+        if old.name == name || source_names(old).iter().any(|it| it.matches(name)) {
+            settings.extend(Aliases::of([&copy]).settings_for(name));
+        }
+        let new = StoredStatement { settings: &settings, ..StoredStatement::of(&pipelines.server, old) };
+        stored::to_record(StatementStored { replaces: true, ..new.record(new_name) })
+    };
+    // Statements are compiled in the order in which they are stored.
+    let mut records = vec![store_as(&stream.statement, &copy.name)];
+    records.extend(catalog.dependents(&stream.statement).iter().map(|it| store_as(&it.statement, &it.statement.name)));
+    Some(records)
+}
+
+/// Adds the remedy to a compile error that a stored stream may have caused.
+pub(crate) fn explain(cx: Context<'_>, catalog: &Catalog, statement: &Statement, failure: Failure) -> Failure {
+    if let StatementKind::Define(define) = &statement.kind
+        && failure.sql_state() == SqlState::DUPLICATE_TABLE
+        && catalog.definitions.find(&define.name).is_some_and(|it| catalog.inferred_entry(it).is_some())
+    {
+        return failure.with_hint(
+            "It was inferred for the statements that read the topic. OR REPLACE declares it, with the types that \
+             they use; for other types, drop them or choose another name.",
+        );
+    }
+    if failure.sql_state() != SqlState::UNDEFINED_COLUMN {
+        return failure;
+    }
+    let inherited = inherited_streams(cx.authorizer, catalog, statement);
+    inherited.iter().filter_map(|name| catalog.definitions.get(name)).fold(failure, |failure, stream| {
+        let topic = sql::quote_identifier(&stream.topic);
+        let remedy = match catalog.inferred_entry(stream).is_some_and(CatalogEntry::is_private) {
+            true => format!("declare it with CREATE OR REPLACE STREAM {topic}"),
+            false => format!("add it with ALTER STREAM {topic} ADD COLUMN"),
+        };
+        failure.with_hint(&format!(
+            "The statement keeps the columns that were inferred for {topic} earlier. For a newer field, {remedy}, or \
+             start anew with START FROM EARLIEST."
+        ))
+    })
 }

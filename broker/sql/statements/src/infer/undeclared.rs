@@ -12,7 +12,7 @@ use leat_planner::compile::{
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Identifier, Statement, StatementKind};
 use leat_sql_catalog::names::needs_qualified_name;
-use leat_sql_catalog::{CatalogError, INFERRED_SETTING, PRIVATE_QUALIFIER};
+use leat_sql_catalog::{CatalogError, INFERRED_SETTING};
 use leat_sql_runtime::{Catalog, CatalogEntry};
 use leat_values::SqlState;
 use serde_json::json;
@@ -216,9 +216,7 @@ impl InferredStream {
         }
         let shared = define(definition.clone());
         if catalog.inferred_entry(&self.definition).is_some() {
-            let is_free = |name: String| catalog.find(&name).is_err() && !catalog.is_hidden(&name);
-            let mut qualifiers = (2_u64..).map(|number| format!("{PRIVATE_QUALIFIER}{number}"));
-            definition.qualify(&qualifiers.find(|it| is_free(format!("{topic}@{it}"))).unwrap_or_default());
+            definition.qualify(&catalog.private_qualifier(topic));
             settings.extend(Aliases::of([&definition]).settings_for(topic));
         } else if is_taken
             || cx.authorizer.with_auth_context(|auth| needs_qualified_name(auth, catalog, &shared).is_some())
