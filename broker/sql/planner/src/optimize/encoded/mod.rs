@@ -114,8 +114,8 @@ fn unconverted_times(sink: &Sink, row: &Row<'_>) -> Option<Notice> {
     let lossy = sink.value.iter().filter(|it| row.column(it.column).is_some_and(|(_, it)| it != Type::Null));
     let names = Vec::from_iter(lossy.map(|it| it.name.as_str())).join("', '");
     let message = format!(
-        "The statement uses values as their source encodes them, but writes '{names}' with the inferred type: a time \
-         has microseconds, in UTC. To keep nanoseconds or the original text, select CAST(x AS BIGINT) or SUBSTRING(x, 1)."
+        "The statement uses values as their source encodes them, but writes '{names}' with the inferred type, which \
+         has no nanoseconds, offsets or outliers. To keep them, select CAST(x AS BIGINT) or SUBSTRING(x, 1)."
     );
     (!names.is_empty()).then(|| Notice::new(Code::InexactValue, message))
 }
