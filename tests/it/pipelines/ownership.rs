@@ -248,7 +248,7 @@ async fn a_replacement_is_told_how_to_get_a_new_field_of_an_undeclared_topic() {
     fixture.execute("CREATE STREAM prices AS SELECT price FROM fares;").await;
     fixture.send("fares", 0, r#"{"price":2,"zone":1}"#).await;
     let replacement = "CREATE OR REPLACE STREAM prices AS SELECT price, zone FROM fares;";
-    assert_refused(&mut fixture, replacement, "ALTER STREAM fares ADD COLUMN").await;
-    fixture.execute(&format!("ALTER STREAM fares ADD COLUMN zone BIGINT; {replacement}")).await;
+    assert_refused(&mut fixture, replacement, "ALTER STREAM `fares` ADD COLUMN").await;
+    fixture.execute(&format!("ALTER STREAM `fares` ADD COLUMN zone BIGINT; {replacement}")).await;
     fixture.stop();
 }
