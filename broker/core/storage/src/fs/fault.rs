@@ -57,6 +57,8 @@ struct State {
     space: Option<u64>,
     /// Files that cannot be read, as after a media error.
     unreadable: BTreeSet<u64>,
+    /// Files whose writes and syncs fail.
+    unwritable: BTreeSet<u64>,
     /// The end of the paths whose syncs have no effect.
     ignored_syncs: Option<&'static str>,
 }
@@ -133,6 +135,7 @@ impl FaultFs {
             calls_until_halt: None,
             space: None,
             unreadable: BTreeSet::new(),
+            unwritable: BTreeSet::new(),
             ignored_syncs: None,
         };
         Self { state: Arc::new(Mutex::new(state)) }
@@ -169,6 +172,12 @@ impl FaultFs {
         let mut state = self.state.lock();
         let inode = state.names.get(path).copied();
         state.unreadable.extend(inode);
+    }
+
+    /// Makes the writes and syncs of these files fail, and those of all others succeed again.
+    pub fn set_unwritable(&self, paths: &[PathBuf]) {
+        let mut state = self.state.lock();
+        state.unwritable = paths.iter().filter_map(|path| state.names.get(path).copied()).collect();
     }
 
     /// Simulates a power loss: open files fail, the directory holds what a disk might have
@@ -442,6 +451,9 @@ impl FaultFile {
     fn check_alive(&self, call: Call) -> io::Result<()> {
         if self.fs.state.lock().process != self.process {
             return Err(io::Error::other("the process that opened it has ended"));
+        }
+        if call != Call::Read && self.fs.state.lock().unwritable.contains(&self.inode) {
+            return Err(Errno::IO.into());
         }
         self.fs.injected_failure(call)
     }

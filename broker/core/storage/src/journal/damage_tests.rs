@@ -50,7 +50,7 @@ fn is_reported(mut world: World) -> bool {
 #[test]
 fn a_flipped_bit_is_reported_unless_its_sector_is_padding() {
     assert!(!is_reported(crashed()));
-    for (name, len) in [("journal", 41), ("journal.0", 3 << 12), ("journal.1", 2 << 12)] {
+    for (name, len) in [("journal", 489), ("journal.0", 3 << 12), ("journal.1", 2 << 12)] {
         for position in (0..len).step_by(len / 25) {
             let world = crashed();
             let mut bytes = fs::read(file(&world, name)).unwrap();

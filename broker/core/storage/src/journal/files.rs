@@ -1,6 +1,7 @@
 //! The journal's files. Generations alternate between two data files, and a manifest names the first
 //! one that must be replayed.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -40,6 +41,45 @@ pub(super) struct Manifest {
     pub(super) has_lost_writes: bool,
     /// The least length of each data file. No acknowledged commit ends later.
     pub(super) lens: [u64; 2],
+    /// The logs whose records are live.
+    pub(super) logs: LogFilter,
+}
+
+/// As many as fit into the manifest's sector.
+const FILTERED_LOGS_MAX: usize = 112;
+
+/// A set of logs, by the checksums of their names. By default, it contains every log.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct LogFilter(Option<[u32; FILTERED_LOGS_MAX]>);
+
+impl LogFilter {
+    /// `None` for no names or too many. The filter may contain a few other names too.
+    pub(super) fn of(names: &BTreeSet<Box<str>>) -> Option<Self> {
+        let mut checksums = names.iter().map(|name| Self::checksum(name));
+        let slots = std::array::from_fn(|_| checksums.next().unwrap_or(0));
+        (1..=FILTERED_LOGS_MAX).contains(&names.len()).then_some(Self(Some(slots)))
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.0.as_ref().is_none_or(|checksums| checksums.contains(&Self::checksum(name)))
+    }
+
+    /// Never 0, which is an unused slot.
+    fn checksum(name: &str) -> u32 {
+        crc32fast::hash(name.as_bytes()).max(1)
+    }
+
+    fn decode(fields: &mut FieldReader<'_>) -> Result<Self> {
+        let mut checksums = [0; FILTERED_LOGS_MAX];
+        for checksum in &mut checksums {
+            *checksum = if fields.is_at_end() { 0 } else { fields.u32()? };
+        }
+        Ok(Self((checksums[0] != 0).then_some(checksums)))
+    }
+
+    fn encode(self) -> [[u8; 4]; FILTERED_LOGS_MAX] {
+        self.0.unwrap_or([0; _]).map(u32::to_be_bytes)
+    }
 }
 
 impl Manifest {
@@ -50,7 +90,8 @@ impl Manifest {
             Ok(Some(body)) => {
                 let mut fields = FieldReader::new(&path, &body);
                 let (first_generation, has_lost_writes) = (fields.u32()?, fields.u8()? != 0);
-                return Ok(Some(Self { first_generation, has_lost_writes, lens: [fields.u64()?, fields.u64()?] }));
+                let (lens, logs) = ([fields.u64()?, fields.u64()?], LogFilter::decode(&mut fields)?);
+                return Ok(Some(Self { first_generation, has_lost_writes, lens, logs }));
             }
             Ok(None) => Error::corrupt(&path, 0, "it is missing"),
             Err(error) if error.is_damage() => error,
@@ -62,7 +103,7 @@ impl Manifest {
         tracing::error!(%error, "the journal is damaged");
         let generation_of = |name| format::generation_of(&*env.fs.open(&directory.join(name), Mode::Read).ok()?);
         let last = DATA_NAMES.into_iter().filter_map(generation_of).max().unwrap_or(0);
-        let manifest = Self { first_generation: last.wrapping_sub(1), has_lost_writes: true, lens: [0; 2] };
+        let manifest = Self { first_generation: last.wrapping_sub(1), has_lost_writes: true, ..Self::default() };
         env.with_reserve(|| ownership::replace(&*env.fs, &path, &manifest.encode()))?;
         Ok(Some(manifest))
     }
@@ -78,7 +119,11 @@ impl Manifest {
 
     fn encode(self) -> Vec<u8> {
         let (generation, lens) = (self.first_generation.to_be_bytes(), self.lens.map(u64::to_be_bytes));
-        frame::encode(Kind::JOURNAL, &[&generation[..], &[self.has_lost_writes.into()], lens.as_flattened()].concat())
+        let (has_lost_writes, logs) = ([self.has_lost_writes.into()], self.logs.encode());
+        frame::encode(
+            Kind::JOURNAL,
+            &[&generation[..], &has_lost_writes, lens.as_flattened(), logs.as_flattened()].concat(),
+        )
     }
 }
 
@@ -178,7 +223,11 @@ impl Files {
     /// Retires all generations, and frees their space. Their segments must have been synced.
     pub(super) fn clear(&mut self) -> Result<()> {
         let first_generation = self.generation.wrapping_add(1);
-        self.save(Manifest { first_generation, lens: [0; 2], ..self.manifest })?;
+        self.save(Manifest {
+            first_generation,
+            has_lost_writes: self.manifest.has_lost_writes,
+            ..Manifest::default()
+        })?;
         (self.generation, self.end, self.previous_end, self.allocated_end) = (first_generation, 0, 0, 0);
         self.data.iter().for_each(|file| shorten(&**file, 0));
         Ok(())

@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Condvar, Mutex};
 
-use self::files::{Files, Manifest};
+use self::files::{Files, LogFilter, Manifest};
 pub(crate) use self::format::SegmentId;
 use self::queue::Queue;
 pub use self::queue::{Batch, CommitStats};
@@ -242,10 +242,19 @@ impl Journal {
         let Some(files) = slot.as_mut() else { return Ok(()) };
         let is_queued = self.queue.lock().revoke(name);
         if !is_queued || self.commit_to(files).is_err() {
-            return self.empty(files);
+            return self.empty(files).or_else(|error| self.revoke_synced_logs(files, name).ok_or(error)?);
         }
         self.queue.lock().logs.remove(name);
         Ok(())
+    }
+
+    /// After [`Journal::empty`] has failed to restore the offline logs: revokes the records of all
+    /// others, which it has synced. `None` if that would not cover the named log.
+    fn revoke_synced_logs(&self, files: &mut Files, name: &str) -> Option<Result<()>> {
+        let offline_logs = self.queue.lock().offline_logs();
+        let logs = LogFilter::of(&offline_logs).filter(|logs| !logs.contains(name))?;
+        let saved = files.save(Manifest { logs, ..files.manifest });
+        Some(saved.map(|()| self.queue.lock().logs.retain(|name, _| logs.contains(name))))
     }
 }
 

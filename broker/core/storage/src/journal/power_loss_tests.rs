@@ -282,6 +282,34 @@ fn the_journal_does_not_build_on_what_a_killed_process_left_unsynced() {
 }
 
 #[test]
+fn a_failed_journal_and_an_unwritable_segment_do_not_block_other_logs() {
+    for seed in 0..40 {
+        let mut world = World::new(seed, seed);
+        world.start().unwrap();
+        [0, 1, 2].repeat(3).into_iter().for_each(|n| world.write(n, 100).unwrap());
+        world.commit();
+        let paths = ["journal.0", "journal.1", "t-0/00000000000000000000.log"];
+        world.disk.set_unwritable(&paths.map(|path| world.root.path().join(path)));
+
+        world.truncate(1, 2).and_then(|()| world.write(1, 300)).unwrap();
+        world.logs[2].take().unwrap().release();
+        world.open_log(2).unwrap();
+        world.logs[0].take().unwrap().release();
+        assert!(world.open_log(0).is_err(), "only the journal has its records");
+
+        world.disk.set_unwritable(&[]);
+        if seed % 2 == 0 {
+            world.data().journal().start().unwrap();
+            (0..2).for_each(|_| world.write(1, 100).unwrap());
+            world.commit();
+        }
+        world.stop(true);
+        world.start().unwrap();
+        assert_eq!(world.models[0].acknowledged, 3);
+    }
+}
+
+#[test]
 fn the_test_finds_each_missing_sync() {
     for suffix in ["/journal.0", "/journal.1", "/journal", ".log"] {
         assert!((0..10).any(|seed| stop_at_every_step(seed, false, Some(suffix)).is_err()), "{suffix}");

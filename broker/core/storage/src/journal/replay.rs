@@ -58,7 +58,7 @@ impl<'a> Replay<'a> {
         let mut logs = BTreeMap::<String, LiveRecords>::new();
         let loss = read(env, directory, manifest, |number, record| {
             match record {
-                Record::Append { log, segment, .. } if is_selected(log) => {
+                Record::Append { log, segment, .. } if is_selected(log) && manifest.logs.contains(log) => {
                     let live =
                         logs.entry(log.to_owned()).or_insert(LiveRecords { first: number, ..Default::default() });
                     live.segments.insert(segment, Some(Vec::new()));
