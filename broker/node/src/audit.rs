@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 
-use crate::clock::now_ms;
+use crate::clock;
 
 /// Capacity of the event queue. Excess events are counted and dropped, so that a slow disk never
 /// blocks a request.
@@ -87,7 +87,7 @@ impl Audit {
 
     fn record(&self, event: &str, client: Client<'_>, details: impl FnOnce() -> Value) {
         let Some(events) = &self.sender else { return };
-        let timestamp_ms = now_ms();
+        let timestamp_ms = clock::timestamp_ms();
         let mut line = Map::new();
         line.insert("time_ms".into(), timestamp_ms.into());
         line.insert("event".into(), event.into());

@@ -5,11 +5,12 @@ use leat_client::{Consumer, NewTopic, Producer, ProducerRecord, TopicPartition};
 
 use super::health::{problems, wait_for_problems};
 use super::{admin, elect, elect_preferred, leader, wait_in_sync};
+use crate::api::Api;
 use crate::harness::{
     Cluster, CommandOutput, build_shim, leat_command, skip_unless_leat, wait_until, wait_until_async,
 };
 
-/// An `LD_PRELOAD` shim that moves the wall clock one year ahead.
+/// An `LD_PRELOAD` shim that moves the wall clock by `YEARS`.
 const CLOCK_SHIM_SOURCE: &str = "
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -17,16 +18,26 @@ const CLOCK_SHIM_SOURCE: &str = "
 int clock_gettime(clockid_t clock, struct timespec *now) {
     int (*real)(clockid_t, struct timespec *) = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, \"clock_gettime\");
     int done = real(clock, now);
-    if (clock == CLOCK_REALTIME) now->tv_sec += 365 * 24 * 60 * 60;
+    if (clock == CLOCK_REALTIME) now->tv_sec += YEARS * 365 * 24 * 60 * 60;
     return done;
 }
 ";
 
 fn restart_a_year_ahead(cluster: &mut Cluster) {
     cluster.terminate(1);
+    launch_with_wrong_clock(cluster, 1);
+}
+
+fn launch_with_wrong_clock(cluster: &mut Cluster, years: i32) {
     let directory = tempfile::tempdir().unwrap();
-    cluster.launch_command(1, cluster.command(1).env("LD_PRELOAD", build_shim(directory.path(), CLOCK_SHIM_SOURCE)));
+    let shim = build_shim(directory.path(), &CLOCK_SHIM_SOURCE.replace("YEARS", &years.to_string()));
+    cluster.launch_command(1, cluster.command(1).env("LD_PRELOAD", shim));
     cluster.wait_until_serving();
+}
+
+fn sql(cluster: &Cluster, text: &str) -> String {
+    let output = leat_command().args(["sql", "--http", &cluster.http_address(1), "-o", "json", "-e", text]).output();
+    CommandOutput::from(output.unwrap()).ok()
 }
 
 async fn log_start_offset(consumer: &Consumer, topic: &str) -> i64 {
@@ -101,16 +112,52 @@ async fn a_leader_whose_clock_is_a_year_ahead_deletes_nothing_early() {
     producer.close().await;
 }
 
+/// A record with an old timestamp would expire as soon as the clocks agree.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_that_knows_one_other_clock_stamps_no_record_early() {
+    if skip_unless_leat("a_broker_that_knows_one_other_clock_stamps_no_record_early") {
+        return;
+    }
+    let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    let mut cluster = Cluster::start(3, &[]);
+    let admin_client = admin(&cluster.bootstrap()).await;
+    for (topic, timestamp_type) in [("appended", "LogAppendTime"), ("created", "CreateTime")] {
+        let topic = NewTopic::new(topic).replicas(&[1, 2, 3]).config("message.timestamp.type", timestamp_type);
+        admin_client.create_topic(topic).await.expect("a topic");
+    }
+    admin_client.close().await;
+    sql(&cluster, "CREATE STREAM created (n INT) WITH (kafka_topic='created', value_format='JSON')");
+    cluster.terminate(3);
+
+    // Broker 2 knows the right time from broker 3, until it restarts too.
+    for (round, (years, restarted)) in [(1, &[1][..]), (-1, &[1]), (-1, &[1, 2])].into_iter().enumerate() {
+        restarted.iter().for_each(|node| cluster.terminate(*node));
+        restarted[1..].iter().for_each(|node| cluster.launch(*node));
+        launch_with_wrong_clock(&mut cluster, years);
+        let start_ms = now_ms();
+        let producer = Producer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a producer");
+        for topic in ["appended", "created"] {
+            elect_preferred(&cluster, topic, 1).await;
+            producer.send(ProducerRecord::to(topic).value("{}")).await.unwrap().await.expect("an offset");
+        }
+        producer.close().await;
+        sql(&cluster, "INSERT INTO created VALUES (1)");
+        let posted = Api::at(cluster.http_address(1)).send("POST", "/v1/topics/created/records", r#"{"value":{}}"#);
+        assert_eq!(posted.0, 200, "{posted:?}");
+
+        let right = format!("ROWTIME BETWEEN {} AND {}", start_ms - 60_000, now_ms() + 60_000);
+        let text = format!(
+            "SELECT COUNT(*) AS n FROM (SELECT 1 FROM created WHERE {right} UNION ALL SELECT 1 FROM appended WHERE {right})"
+        );
+        assert_eq!(sql(&cluster, &text).trim(), format!(r#"{{"n":{}}}"#, 4 * (round + 1)), "{years} {restarted:?}");
+    }
+}
+
 #[test]
 fn a_pipeline_whose_clock_is_in_the_future_is_stalled() {
     if skip_unless_leat("a_pipeline_whose_clock_is_in_the_future_is_stalled") {
         return;
     }
-    let sql = |cluster: &Cluster, text: &str| {
-        let output =
-            leat_command().args(["sql", "--http", &cluster.http_address(1), "-o", "json", "-e", text]).output();
-        CommandOutput::from(output.unwrap()).ok()
-    };
     let mut cluster = Cluster::standalone().start();
     restart_a_year_ahead(&mut cluster);
     let script = "CREATE STREAM hits (page STRING) WITH (kafka_topic='hits', value_format='JSON', partitions=1);

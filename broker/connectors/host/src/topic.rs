@@ -4,6 +4,7 @@ use bytes::Bytes;
 use leat_client::{ProducerRecord, TopicPartition};
 use leat_config::TopicConfig;
 use leat_connector_api::{Error, Result};
+use leat_node::clock::timestamp_ms;
 use leat_node::server::Server;
 use leat_protocol::records::{Builder, HEADER_LEN, Header};
 use leat_protocol::{Str, Uuid};
@@ -45,7 +46,7 @@ impl Topic {
 
     /// Makes a record of this rejected topic. `cause` has the headers that explain it.
     pub(crate) fn rejection(&self, record: ProducerRecord, cause: &[Header]) -> ProducerRecord {
-        let mut record = ProducerRecord { topic: self.name.clone(), partition: Some(0), timestamp: None, ..record };
+        let mut record = ProducerRecord { topic: self.name.clone(), ..record }.partition(0).timestamp(timestamp_ms());
         record.headers.extend_from_slice(cause);
         if batch_bytes(&record) > self.batch_bytes_max {
             record.headers = cause.to_vec();

@@ -44,7 +44,8 @@ impl Server {
             ),
             ms => (
                 format!("differs from another broker's by {} s", ms / 1000),
-                "No majority decides which is right. Data expires by the earlier one, and logs are not compacted.",
+                "No majority decides which is right. Data expires by the earlier one, records get their timestamps \
+                 from the later one, and logs are not compacted.",
             ),
         };
         Some(Problem {

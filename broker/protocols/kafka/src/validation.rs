@@ -16,6 +16,7 @@ use leat_protocol::{Bytes, ErrorCode};
 use parking_lot::Mutex;
 
 use leat_config::{CompressionType, TimestampType, TopicConfig};
+use leat_node::clock::{now_ms, timestamp_ms};
 
 /// Size limit of a decompressed batch, unless the topic's `max.message.bytes` is larger. The Java
 /// producer splits a batch that is rejected as too large.
@@ -170,14 +171,13 @@ pub(super) fn apply_topic_config(
     mut batch: BytesMut,
     checked: &Checked,
     config: &TopicConfig,
-    now_ms: i64,
 ) -> Result<ValidatedBatch, Rejection> {
     let header = checked.header;
     if config.cleanup_policy.compact && checked.lacks_keys {
         return Err(reject_missing_keys(&batch.freeze(), config)?);
     }
     let log_append_time = match config.message_timestamp_type {
-        TimestampType::LogAppendTime => now_ms,
+        TimestampType::LogAppendTime => timestamp_ms(),
         TimestampType::CreateTime => -1,
     };
     if log_append_time < 0 {
@@ -185,7 +185,7 @@ pub(super) fn apply_topic_config(
             let reason = "only the broker can set the timestamp type LogAppendTime";
             return Err(Rejection::new(ErrorCode::INVALID_TIMESTAMP, reason));
         }
-        let range = TimestampRange::allowed(config, now_ms);
+        let range = TimestampRange::allowed(config);
         if !range.contains(header.max_timestamp)
             || checked.min_timestamp.is_some_and(|earliest| !range.contains(earliest))
         {
@@ -198,7 +198,7 @@ pub(super) fn apply_topic_config(
         batch = recompress(&batch.freeze(), &header, codec, config)?;
     }
     if log_append_time >= 0 {
-        records::set_log_append_time(&mut batch, now_ms);
+        records::set_log_append_time(&mut batch, log_append_time);
     } else if BatchHeader::parse(&batch)?.max_timestamp != header.max_timestamp {
         // As in Kafka, the header gets the largest timestamp of the records.
         records::set_max_timestamp(&mut batch, header.max_timestamp);
@@ -234,10 +234,10 @@ struct TimestampRange {
 }
 
 impl TimestampRange {
-    fn allowed(config: &TopicConfig, now_ms: i64) -> TimestampRange {
+    fn allowed(config: &TopicConfig) -> TimestampRange {
         TimestampRange {
-            earliest: now_ms.saturating_sub(config.message_timestamp_before_max_ms),
-            latest: now_ms.saturating_add(config.message_timestamp_after_max_ms),
+            earliest: now_ms().saturating_sub(config.message_timestamp_before_max_ms),
+            latest: timestamp_ms().saturating_add(config.message_timestamp_after_max_ms),
         }
     }
 

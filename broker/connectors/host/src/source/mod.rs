@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use leat_client::{Header, ProducerRecord};
 use leat_connector_api::{Record, Result, SourceOutput};
 use leat_metadata::Connector;
-use leat_node::clock::now_ms;
+use leat_node::clock::timestamp_ms;
 use leat_storage::GroupId;
 use tokio::time::Instant;
 
@@ -77,7 +77,7 @@ impl<'a, 't> Output<'a, 't> {
 
     fn copy(&mut self, table: usize, record: Record<'_>) -> ProducerRecord {
         if self.records.is_empty() {
-            self.now_ms = now_ms();
+            self.now_ms = timestamp_ms();
         }
         let headers =
             record.headers.iter().map(|&(key, value)| Header { key: key.into(), value: Some(self.copy_bytes(value)) });

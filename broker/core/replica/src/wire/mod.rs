@@ -376,12 +376,15 @@ pub struct Ping {
     /// The space on the sender's disk that SQL may still use. From feature level 5.
     #[prost(uint64, optional, tag = "6")]
     pub disk_headroom_bytes: Option<u64>,
-    /// How long the sender's syncs take. Earlier releases skip this field and the next.
+    /// How long the sender's syncs take. Earlier releases skip this field and the later ones.
     #[prost(uint64, optional, tag = "7")]
     pub sync_ms: Option<u64>,
     /// The sender's disk is much slower than the others, so leadership should not return to it.
     #[prost(bool, tag = "8")]
     pub is_disk_outlier: bool,
+    /// The current time, counted from when the sender last knew that most clocks agreed.
+    #[prost(int64, optional, tag = "9")]
+    pub agreed_clock_ms: Option<i64>,
 }
 
 /// A message of a partition's Raft group.

@@ -364,6 +364,20 @@ fn retention_deletes_whole_segments_by_time_and_size() {
 }
 
 #[test]
+fn a_clock_that_is_behind_does_not_age_records_without_a_timestamp() {
+    const DAY_MS: i64 = 86_400_000;
+    let right_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64 + 30 * DAY_MS;
+    let (temp, env) = temp();
+    let directory = temp.path().join("t-0");
+    let mut log = create(&env.clone().with_clock(right_ms), &directory);
+    log.append(&[sized_batch(0, 1, -1, 200)], right_ms()).unwrap();
+    drop(log);
+    let reader = open(&env, &directory, same_boot()).unwrap().0.reader();
+    let start = |now_ms| reader.retention_start(now_ms, Some(DAY_MS as u64), None, 1).unwrap();
+    assert_eq!([start(right_ms()), start(right_ms() + 2 * DAY_MS)], [None, Some(1)]);
+}
+
+#[test]
 fn control_frames_change_neither_segments_nor_retention() {
     let (temp, env) = temp();
     let starts = [0, 3].map(|frames| {

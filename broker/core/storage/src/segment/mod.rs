@@ -54,7 +54,7 @@ const LOG_ENDS_EARLY: &str = "it ends where its .entries lists another frame";
 /// One segment of a log.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    env: Env,
+    pub(crate) env: Env,
     directory: Arc<Path>,
     identity: LogIdentity,
     pub(crate) base_offset: i64,

@@ -12,6 +12,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use leat_client::{Error as ClientError, Producer, ProducerRecord, RecordMetadata, partition_for_key};
 use leat_metadata::Topic;
+use leat_node::clock::timestamp_ms;
 use leat_protocol::records::HEADER_LEN;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -85,7 +86,12 @@ pub(super) async fn deliver(
             let by_key = || Some(partition_for_key(record.key.as_ref()?, topic.partitions.len()) as i32);
             let partition = record.partition.or_else(by_key).unwrap_or(default_partition);
             check_partition(topic, partition)?;
-            Ok((partition, ProducerRecord { topic: topic.name.clone(), partition: Some(partition), ..record }))
+            // The producer would read the machine's clock, which may be wrong.
+            let timestamp = record.timestamp.unwrap_or_else(timestamp_ms);
+            Ok((
+                partition,
+                ProducerRecord { topic: topic.name.clone(), ..record }.partition(partition).timestamp(timestamp),
+            ))
         });
         match assigned {
             Ok((partition, record)) => queues.entry(partition).or_default().push_back((index, record)),

@@ -21,7 +21,7 @@ use leat_storage::{FetchSlice, GroupId};
 use tokio::time::Instant;
 
 use leat_node::append::deliver;
-use leat_node::clock::now_ms;
+use leat_node::clock::timestamp_ms;
 use leat_node::coordinators::{Coordinators, SharePartitionHandle};
 use leat_node::remote_read::{self, ReadError};
 use leat_node::server::Server;
@@ -198,7 +198,7 @@ async fn write_range(
         if !builder.is_empty() && size > batch_bytes_max {
             send(server, destination, std::mem::replace(&mut builder, Builder::new(Compression::None, None))).await?;
         }
-        builder.push(now_ms(), key, value, &headers);
+        builder.push(timestamp_ms(), key, value, &headers);
     }
     send(server, destination, builder).await
 }

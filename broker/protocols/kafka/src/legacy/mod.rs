@@ -12,7 +12,7 @@ use leat_coordinator::groups::OFFSETS_TOPIC;
 use leat_legacy::{LegacyVersion, list_offsets, message_set};
 use leat_metadata::acl::{Operation, Resource};
 use leat_net::{CloseReason, Permit, Reply, ResponseFuture};
-use leat_node::clock::now_ms;
+use leat_node::clock::timestamp_ms;
 use leat_protocol::ApiKey;
 use leat_protocol::header::ResponseHeader;
 use leat_protocol::records::BatchError;
@@ -113,9 +113,9 @@ pub(super) fn validate_message_set(set: &[u8], config: &TopicConfig) -> Result<V
     if set.len() / 5 > max {
         return Err(BatchError::TooLarge { what: "batch", max }.into());
     }
-    let now_ms = now_ms();
+    let now_ms = timestamp_ms();
     let batch = with_decompression_limit(config, |bytes_max| message_set::to_batch(set, bytes_max, now_ms))?;
     let checked = validate_batch(&batch, config)?;
     // The copy has no spare capacity, which the batch would hold until it is committed.
-    apply_topic_config(BytesMut::from(&batch[..]), &checked, config, now_ms)
+    apply_topic_config(BytesMut::from(&batch[..]), &checked, config)
 }

@@ -9,7 +9,7 @@ use leat_client::ProducerRecord;
 use leat_config::{TimestampType, TopicConfig};
 use leat_metadata::INSERT_LEVEL;
 use leat_node::append::deliver;
-use leat_node::clock::now_ms;
+use leat_node::clock::timestamp_ms;
 use leat_node::peers::AppendOutcome;
 use leat_node::server::Server;
 use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression};
@@ -30,7 +30,7 @@ pub(super) fn needs_appends(server: &Server, records: &WriteSet) -> bool {
 }
 
 fn is_accepted(record: &ProducerRecord, config: &TopicConfig) -> bool {
-    let ahead_ms = record.timestamp.map_or(0, |timestamp| timestamp.saturating_sub(now_ms()));
+    let ahead_ms = record.timestamp.map_or(0, |timestamp| timestamp.saturating_sub(timestamp_ms()));
     let allowed_ms = match config.message_timestamp_type {
         TimestampType::LogAppendTime => -CLOCK_MARGIN_MS..=0,
         TimestampType::CreateTime => {
@@ -63,7 +63,12 @@ pub(super) async fn append(server: &Arc<Server>, records: &WriteSet) -> Result<(
 fn encode(records: &[ProducerRecord]) -> Result<(BatchHeader, BytesMut), BatchError> {
     let mut builder = Builder::new(Compression::None, None);
     for record in records {
-        builder.push(record.timestamp.unwrap_or_else(now_ms), record.key.as_deref(), record.value.as_deref(), &[]);
+        builder.push(
+            record.timestamp.unwrap_or_else(timestamp_ms),
+            record.key.as_deref(),
+            record.value.as_deref(),
+            &[],
+        );
     }
     let batch = builder.finish()?;
     Ok((BatchHeader::parse(&batch)?, batch.into()))

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use leat_client::{Producer, ProducerRecord};
 use leat_config::topic::TopicConfig;
 use leat_metadata::{ErrorKind, Topic};
-use leat_node::clock::now_ms;
+use leat_node::clock::timestamp_ms;
 use leat_node::server::Server;
 use leat_planner::compile::NewRecord;
 use leat_protocol::{Str, Uuid};
@@ -94,7 +94,7 @@ impl WriteSet {
         let record = ProducerRecord {
             topic: topic.name.clone(),
             partition: Some(partition),
-            timestamp: Some(record.timestamp.unwrap_or_else(now_ms)),
+            timestamp: Some(record.timestamp.unwrap_or_else(timestamp_ms)),
             key: record.key.map(Into::into),
             value: record.value.map(Into::into),
             headers: Vec::new(),
