@@ -108,9 +108,9 @@ impl Broker {
         let Sizing { shard_count, in_flight_request_bytes } = sizing;
         let started_at = std::time::Instant::now();
         let files_max = leat_storage::raise_file_limit().unwrap_or(1024);
-        let env = Env::new(config.leat_open_segments.min(OpenFiles::for_file_limit(files_max).max()))
-            .with_clock(leat_node::clock::timestamp_ms);
+        let mut env = Env::new(config.leat_open_segments.min(OpenFiles::for_file_limit(files_max).max()));
         let directory = config.log_dirs.first().cloned().unwrap_or_else(|| "leat-data".into());
+        env.clock_lag = Some(leat_node::clock::load_lag(&env, &directory).into());
         let client_listeners = listeners::load(&config)?;
         let store = StoreConfig::from_config(&config)
             .and_then(|store| store.as_ref().map(Store::open).transpose())

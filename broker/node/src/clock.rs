@@ -4,11 +4,14 @@
 //! An origin stays valid while its broker is down, and when the local wall clock jumps.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use leat_coordinator::Now;
+use leat_storage::Env;
+use leat_storage::clock_lag::ClockLag;
 
 /// Clocks that differ by more than this disagree.
 pub const SKEW_MS_MAX: u64 = 60_000;
@@ -18,8 +21,8 @@ const UNBOUNDED: [i64; 2] = [i64::MIN, i64::MAX];
 /// The latest [`PeerClocks::majority_range`].
 static MAJORITY_RANGE: [AtomicI64; 2] = [AtomicI64::new(UNBOUNDED[0]), AtomicI64::new(UNBOUNDED[1])];
 
-/// The latest [`PeerClocks::later_median`].
-static LATER_MEDIAN: AtomicI64 = AtomicI64::new(i64::MIN);
+/// The latest [`PeerClocks::median_range`].
+static MEDIAN_RANGE: [AtomicI64; 2] = [AtomicI64::new(UNBOUNDED[0]), AtomicI64::new(UNBOUNDED[1])];
 
 /// The origin of the coordinators' monotonic time.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -46,10 +49,28 @@ pub fn now_ms() -> i64 {
 /// The timestamp of a record that is written now. It differs from [`now_ms`] only in a tie between
 /// clocks, where it is the later time: by the earlier one, the record could expire too soon.
 pub fn timestamp_ms() -> i64 {
-    match LATER_MEDIAN.load(Ordering::Relaxed) {
+    match MEDIAN_RANGE[0].load(Ordering::Relaxed) {
         i64::MIN => now_ms(),
         origin => correct(now_ms(), up_ms(), [origin, i64::MAX]),
     }
+}
+
+/// The time that is logged for pipelines. In a tie it is the earlier one, because their `NOW()` and
+/// their watermarks never go back.
+pub fn pipeline_ms() -> i64 {
+    match MEDIAN_RANGE[1].load(Ordering::Relaxed) {
+        i64::MAX => now_ms(),
+        origin => correct(now_ms(), up_ms(), [i64::MIN, origin]),
+    }
+}
+
+/// What makes the modification times in a data directory agree with [`timestamp_ms`].
+pub fn load_lag(env: &Env, directory: &Path) -> ClockLag {
+    let lag = ClockLag::new(timestamp_ms);
+    if let Err(error) = lag.load(env, directory) {
+        tracing::warn!(%error, "cannot read when the clock was behind; records without a timestamp may expire early");
+    }
+    lag
 }
 
 /// Milliseconds since the Unix epoch by the local clock, without correction.
@@ -68,55 +89,40 @@ fn correct(wall_ms: i64, up_ms: u64, origins: [i64; 2]) -> i64 {
 /// The clocks that other brokers have reported since this one started.
 #[derive(Debug, Default)]
 pub(crate) struct PeerClocks {
-    origins: BTreeMap<i32, i64>,
-    /// The origin of the time on which a majority has last agreed.
-    agreed_origin: Option<i64>,
-    /// The `origins`, and `agreed_origin` if the clocks could otherwise tie.
+    origins: BTreeMap<i32, PeerClock>,
     sorted_origins: Vec<i64>,
 }
 
-/// The clock of another broker, and the time on which it has last seen a majority agree. Both are
-/// current, in milliseconds since the Unix epoch.
+/// The [`local_ms`] and the [`now_ms`] of another broker, or their origins.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ClockReport {
-    pub(crate) wall_ms: i64,
-    pub(crate) agreed_ms: Option<i64>,
+pub(crate) struct PeerClock {
+    pub(crate) local_ms: i64,
+    pub(crate) corrected_ms: i64,
 }
 
 impl PeerClocks {
     /// Records the current time of a node's clock, or forgets the clock.
-    pub(crate) fn set(&mut self, node: i32, report: Option<ClockReport>) {
-        self.update(node, report, local_ms(), up_ms());
-        for (shared, origin) in MAJORITY_RANGE.iter().zip(self.majority_range()) {
-            shared.store(origin, Ordering::Relaxed);
-        }
-        LATER_MEDIAN.store(self.later_median(), Ordering::Relaxed);
-    }
-
-    fn update(&mut self, node: i32, report: Option<ClockReport>, local_ms: i64, up_ms: u64) {
-        let origin = |wall_ms: i64| wall_ms.saturating_sub_unsigned(up_ms);
-        match report {
-            Some(report) => self.origins.insert(node, origin(report.wall_ms)),
+    pub(crate) fn set(&mut self, node: i32, clock: Option<PeerClock>) {
+        let origin = |wall_ms: i64| wall_ms.saturating_sub_unsigned(up_ms());
+        match clock {
+            Some(PeerClock { local_ms, corrected_ms }) => {
+                self.origins.insert(node, PeerClock { local_ms: origin(local_ms), corrected_ms: origin(corrected_ms) })
+            }
             None => self.origins.remove(&node),
         };
-        self.sorted_origins = self.origins.values().copied().collect();
+        self.sorted_origins = self.origins.values().map(|clock| clock.local_ms).collect();
         self.sorted_origins.sort_unstable();
-        let agreed = self.median(local_ms, up_ms).filter(|now| now.uncertainty_ms == 0).map(|now| origin(now.wall_ms));
-        self.agreed_origin = agreed.or(self.agreed_origin).or(report.and_then(|it| it.agreed_ms).map(origin));
-        if !self.origins.len().is_multiple_of(2) {
-            self.sorted_origins.extend(self.agreed_origin);
-            self.sorted_origins.sort_unstable();
+        for (shared, range) in [(&MAJORITY_RANGE, self.majority_range()), (&MEDIAN_RANGE, self.median_range())] {
+            shared.iter().zip(range).for_each(|(shared, origin)| shared.store(origin, Ordering::Relaxed));
         }
     }
 
-    /// The time on which a majority has last agreed, plus the monotonic time since then.
-    pub(crate) fn agreed_ms(&self) -> Option<i64> {
-        self.agreed_origin.map(|origin| origin.saturating_add_unsigned(up_ms()))
-    }
-
-    /// At least half of all clocks are ahead of a local clock with a lower origin.
-    fn later_median(&self) -> i64 {
-        self.sorted_origins.len().checked_sub(1).map_or(i64::MIN, |last| self.sorted_origins[last / 2])
+    /// At least half of all brokers disagree with a local clock outside this range. One that knows
+    /// its clock to be wrong counts with its corrected time, so that it misleads nobody.
+    fn median_range(&self) -> [i64; 2] {
+        let mut origins = Vec::from_iter(self.origins.values().map(|clock| clock.corrected_ms));
+        origins.sort_unstable();
+        origins.len().checked_sub(1).map_or(UNBOUNDED, |last| [origins[last / 2], origins[last.div_ceil(2)]])
     }
 
     /// The lowest and the highest origin, after `skipped` at each end.
@@ -160,25 +166,6 @@ mod tests {
             let sorted_origins = others.iter().map(|seconds| seconds * 1000 - 7).collect();
             let now = PeerClocks { sorted_origins, ..PeerClocks::default() }.median(local * 1000, 7);
             assert_eq!(now.map(|now| [now.earliest_ms() / 1000, now.wall_ms / 1000]), expected, "{local} {others:?}");
-        }
-    }
-
-    #[test]
-    fn the_last_agreed_time_breaks_a_tie() {
-        // Each step: the local clock, the other broker's, its agreed time, and the expected range.
-        for steps in [
-            &[(500, 500, None, [500, 500]), (100, 500, Some(500), [500, 500]), (900, 500, Some(500), [500, 500])][..],
-            &[(500, 500, None, [500, 500]), (500, 900, Some(900), [500, 500]), (900, 900, None, [900, 900])],
-            &[(100, 500, None, [100, 500]), (100, 500, Some(500), [500, 500])],
-            &[(500, 900, Some(500), [500, 500])],
-        ] {
-            let mut clocks = PeerClocks::default();
-            for &(local, other, agreed, expected) in steps {
-                let report = ClockReport { wall_ms: other * 1000, agreed_ms: agreed.map(|it: i64| it * 1000) };
-                clocks.update(2, Some(report), local * 1000, 7);
-                let now = clocks.median(local * 1000, 7).unwrap();
-                assert_eq!([now.earliest_ms() / 1000, now.wall_ms / 1000], expected, "{steps:?}");
-            }
         }
     }
 }

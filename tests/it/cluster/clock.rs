@@ -23,15 +23,20 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 }
 ";
 
+const RECENT_HITS: &str = "
+    CREATE STREAM hits (page STRING) WITH (kafka_topic='hits', value_format='JSON', partitions=1);
+    CREATE TABLE recent AS SELECT page, COUNT(*) AS n FROM hits WHERE ROWTIME > NOW() - INTERVAL '1' HOUR GROUP BY page;
+    INSERT INTO hits VALUES ('home');";
+
 fn restart_a_year_ahead(cluster: &mut Cluster) {
     cluster.terminate(1);
-    launch_with_wrong_clock(cluster, 1);
+    launch_with_wrong_clock(cluster, 1, 1);
 }
 
-fn launch_with_wrong_clock(cluster: &mut Cluster, years: i32) {
+fn launch_with_wrong_clock(cluster: &mut Cluster, node: usize, years: i32) {
     let directory = tempfile::tempdir().unwrap();
     let shim = build_shim(directory.path(), &CLOCK_SHIM_SOURCE.replace("YEARS", &years.to_string()));
-    cluster.launch_command(1, cluster.command(1).env("LD_PRELOAD", shim));
+    cluster.launch_command(node, cluster.command(node).env("LD_PRELOAD", shim));
     cluster.wait_until_serving();
 }
 
@@ -114,8 +119,8 @@ async fn a_leader_whose_clock_is_a_year_ahead_deletes_nothing_early() {
 
 /// A record with an old timestamp would expire as soon as the clocks agree.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_knows_one_other_clock_stamps_no_record_early() {
-    if skip_unless_leat("a_broker_that_knows_one_other_clock_stamps_no_record_early") {
+async fn a_broker_that_knows_one_other_clock_stamps_records_by_the_right_one() {
+    if skip_unless_leat("a_broker_that_knows_one_other_clock_stamps_records_by_the_right_one") {
         return;
     }
     let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
@@ -127,13 +132,15 @@ async fn a_broker_that_knows_one_other_clock_stamps_no_record_early() {
     }
     admin_client.close().await;
     sql(&cluster, "CREATE STREAM created (n INT) WITH (kafka_topic='created', value_format='JSON')");
+    cluster.terminate(2);
+    launch_with_wrong_clock(&mut cluster, 2, 1);
+    wait_until("broker 2 knows that its clock is wrong", || cluster.log(2).contains("uses the time of the other"));
     cluster.terminate(3);
 
-    // Broker 2 knows the right time from broker 3, until it restarts too.
-    for (round, (years, restarted)) in [(1, &[1][..]), (-1, &[1]), (-1, &[1, 2])].into_iter().enumerate() {
-        restarted.iter().for_each(|node| cluster.terminate(*node));
-        restarted[1..].iter().for_each(|node| cluster.launch(*node));
-        launch_with_wrong_clock(&mut cluster, years);
+    // Broker 1 restarts beside a clock that is ahead, and then with one that is behind.
+    for (round, years) in [0, -1].into_iter().enumerate() {
+        cluster.terminate(1);
+        launch_with_wrong_clock(&mut cluster, 1, years);
         let start_ms = now_ms();
         let producer = Producer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a producer");
         for topic in ["appended", "created"] {
@@ -145,12 +152,35 @@ async fn a_broker_that_knows_one_other_clock_stamps_no_record_early() {
         let posted = Api::at(cluster.http_address(1)).send("POST", "/v1/topics/created/records", r#"{"value":{}}"#);
         assert_eq!(posted.0, 200, "{posted:?}");
 
-        let right = format!("ROWTIME BETWEEN {} AND {}", start_ms - 60_000, now_ms() + 60_000);
+        let right = format!("WHERE ROWTIME BETWEEN {} AND {}", start_ms - 60_000, now_ms() + 60_000);
         let text = format!(
-            "SELECT COUNT(*) AS n FROM (SELECT 1 FROM created WHERE {right} UNION ALL SELECT 1 FROM appended WHERE {right})"
+            "SELECT COUNT(*) AS n FROM (SELECT 1 FROM created {right} UNION ALL SELECT 1 FROM appended {right})"
         );
-        assert_eq!(sql(&cluster, &text).trim(), format!(r#"{{"n":{}}}"#, 4 * (round + 1)), "{years} {restarted:?}");
+        assert_eq!(sql(&cluster, &text).trim(), format!(r#"{{"n":{}}}"#, 4 * (round + 1)), "{years}");
     }
+    wait_until("the lag is saved", || cluster.directory(1).join("clock-lag").exists());
+}
+
+#[test]
+fn a_tie_with_a_clock_that_is_ahead_does_no_lasting_harm_to_a_pipeline() {
+    if skip_unless_leat("a_tie_with_a_clock_that_is_ahead_does_no_lasting_harm_to_a_pipeline") {
+        return;
+    }
+    let mut cluster = Cluster::start(2, &["default.replication.factor=2"]);
+    sql(&cluster, &RECENT_HITS.replace("partitions=1", "partitions=2"));
+    restart_a_year_ahead(&mut cluster);
+    let insert = |cluster: &Cluster| {
+        let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+        let rows = Vec::from_iter((0..8).map(|n| format!("({now_ms}, 'page {n}')")));
+        sql(cluster, &format!("INSERT INTO hits (ROWTIME, page) VALUES {}", rows.join(", ")));
+    };
+    let total = |cluster: &Cluster| sql(cluster, "SELECT SUM(n) AS n FROM recent WHERE page LIKE 'page%'");
+    insert(&cluster);
+    wait_until("the rows are counted in the tie", || total(&cluster).trim() == r#"{"n":8}"#);
+    cluster.terminate(1);
+    cluster.restart(1);
+    insert(&cluster);
+    wait_until("the rows are counted after it", || total(&cluster).trim() == r#"{"n":16}"#);
 }
 
 #[test]
@@ -160,11 +190,7 @@ fn a_pipeline_whose_clock_is_in_the_future_is_stalled() {
     }
     let mut cluster = Cluster::standalone().start();
     restart_a_year_ahead(&mut cluster);
-    let script = "CREATE STREAM hits (page STRING) WITH (kafka_topic='hits', value_format='JSON', partitions=1);
-        CREATE TABLE recent AS
-            SELECT page, COUNT(*) AS n FROM hits WHERE ROWTIME > NOW() - INTERVAL '1' HOUR GROUP BY page;
-        INSERT INTO hits VALUES ('home');";
-    sql(&cluster, script);
+    sql(&cluster, RECENT_HITS);
     wait_until("the row is counted", || sql(&cluster, "SELECT page FROM recent").contains("home"));
     cluster.terminate(1);
     cluster.restart(1);

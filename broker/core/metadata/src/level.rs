@@ -61,6 +61,9 @@ pub const QUALIFIED_NAMES_LEVEL: u32 = 6;
 /// levels would not replay it.
 pub const JOURNAL_LEVEL: u32 = 6;
 
+/// A data directory records when its machine's clock was behind.
+pub const CLOCK_LAG_LEVEL: u32 = 6;
+
 /// The level from which a topic records the definition that has created it, and a watermark entry can
 /// be limited to the existing declarations. Releases that support only lower levels would ignore both.
 pub const OWNERSHIP_LEVEL: u32 = 6;

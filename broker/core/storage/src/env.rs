@@ -1,18 +1,16 @@
 //! State shared by all logs in a process: the file system, the budget of open segments, and the
 //! cache of chunks.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
-use rustix::fs::{Timespec, Timestamps, futimens};
 
 use crate::budget::OpenFiles;
+use crate::clock_lag::ClockLag;
 use crate::error::Result;
-use crate::fs::{FencedFs, File, Fs, RealFs};
+use crate::fs::{FencedFs, Fs, RealFs};
 use crate::hard_state::GroupId;
 use crate::journal::Journal;
 use crate::ownership;
@@ -33,11 +31,9 @@ pub struct Env {
     pub(crate) reserve: Arc<Reserve>,
     journal: Arc<Mutex<Weak<Journal>>>,
     remote_cache: Arc<OnceLock<Arc<Cache>>>,
-    clock_ms: Option<fn() -> i64>,
+    /// Without it, the modification times of files are taken as they are.
+    pub clock_lag: Option<Arc<ClockLag>>,
 }
-
-/// A clock that is this far behind is worth a system call for each write.
-const CLOCK_LAG_MIN: Duration = Duration::from_secs(1);
 
 /// Tracks whether the page cache can be trusted. After a failed sync the kernel marks the unwritten
 /// pages clean: reads return them until they are evicted, and no later sync writes them. From then
@@ -67,26 +63,8 @@ impl Env {
             reserve: Arc::default(),
             journal: Arc::default(),
             remote_cache: Arc::default(),
-            clock_ms: None,
+            clock_lag: None,
         }
-    }
-
-    /// Sets a clock, in Unix milliseconds, that is right even if the machine's is behind.
-    #[must_use]
-    pub fn with_clock(self, clock_ms: fn() -> i64) -> Self {
-        Self { clock_ms: Some(clock_ms), ..self }
-    }
-
-    /// Call this after writing to a segment. Records without a timestamp and the results of pipelines
-    /// expire by its modification time, which the kernel takes from the machine's clock.
-    pub(crate) fn correct_modified_time(&self, segment: &dyn File) -> io::Result<()> {
-        let Some(clock_ms) = self.clock_ms else { return Ok(()) };
-        let now = Duration::from_millis(clock_ms().try_into().unwrap_or(0));
-        if now < UNIX_EPOCH.elapsed().unwrap_or_default() + CLOCK_LAG_MIN {
-            return Ok(());
-        }
-        let now = Timespec::try_from(now).map_err(io::Error::other)?;
-        Ok(futimens(segment.as_fd(), &Timestamps { last_access: now, last_modification: now })?)
     }
 
     /// The journal of the open data directory.

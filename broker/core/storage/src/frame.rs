@@ -28,11 +28,12 @@ impl Kind {
     pub(crate) const INCARNATIONS: Self = Self(*b"INCA");
     pub(crate) const RESTORING: Self = Self(*b"RSTR");
     pub(crate) const SCRUB: Self = Self(*b"SCRB");
+    pub(crate) const CLOCK_LAG: Self = Self(*b"CLAG");
     pub(crate) const QUARANTINE: Self = Self(*b"QRNT");
     pub(crate) const CONNECTOR_KEYS: Self = Self(*b"CKEY");
     pub(crate) const JOURNAL: Self = Self(*b"JRNL");
 
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 16] = [
         Self::META,
         Self::CLUSTER,
         Self::BOOT,
@@ -45,6 +46,7 @@ impl Kind {
         Self::INCARNATIONS,
         Self::RESTORING,
         Self::SCRUB,
+        Self::CLOCK_LAG,
         Self::QUARANTINE,
         Self::CONNECTOR_KEYS,
         Self::JOURNAL,

@@ -17,6 +17,7 @@
 //! | [`reader`] | [`LogReader`], for concurrent readers: byte ranges for fetch, entries for Raft, timestamp lookups |
 //! | [`remote`] | chunks in an object store: their list, format and cache |
 //! | [`compact`] | log compaction: retains the latest record of each key |
+//! | [`clock_lag`] | corrects the modification times that a wrong clock has set |
 //! | [`scrub`] | verifies an open log from the disk |
 //! | [`repair`] | replaces damaged frames with copies from other replicas or chunks |
 //! | `segment` | one segment's files and formats |
@@ -37,6 +38,7 @@
 pub mod bootstrap;
 pub mod budget;
 pub mod checkpoint;
+pub mod clock_lag;
 pub mod compact;
 pub mod connector_keys;
 pub mod data_dir;

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use leat_cluster_api::{Problem, ProblemKind};
+use leat_metadata::CLOCK_LAG_LEVEL;
+use tokio::sync::oneshot;
 
 use crate::clock::{SKEW_MS_MAX, local_ms};
 use crate::server::Server;
@@ -25,6 +27,17 @@ impl Server {
                 _ => {}
             }
             self.problems.set(ProblemKind::WrongClock, problem);
+            self.save_clock_lag().await;
+        }
+    }
+
+    async fn save_clock_lag(&self) {
+        let lag = self.env.clock_lag.clone().filter(|lag| lag.has_changed());
+        let Some(lag) = lag.filter(|_| self.image().level() >= CLOCK_LAG_LEVEL) else { return };
+        let (env, directory, (reply, saved)) = (self.env.clone(), self.directory.clone(), oneshot::channel());
+        self.pool.spawn(move || drop(reply.send(lag.save(&env, &directory))));
+        if let Ok(Err(error)) = saved.await {
+            tracing::debug!(%error, "cannot save when the clock was behind; retrying");
         }
     }
 

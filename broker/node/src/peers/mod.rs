@@ -432,7 +432,7 @@ impl Peers {
             disk_headroom_bytes: self.disk_headroom(self.local.node_id),
             sync_ms: disk_speed.map(|speed| speed.sync_ms),
             is_disk_outlier: disk_speed.is_some_and(|speed| speed.is_outlier),
-            agreed_clock_ms: self.clocks.lock().agreed_ms(),
+            corrected_clock_ms: Some(clock::now_ms()),
         }
     }
 
@@ -452,8 +452,8 @@ impl Peers {
             self.set_disk_stalled(node);
         }
         self.corrupt_logs.lock().insert(node, ping.corrupt_groups.into_iter().map(GroupId::from).collect());
-        let report = clock::ClockReport { wall_ms: ping.wall_clock_ms, agreed_ms: ping.agreed_clock_ms };
-        self.clocks.lock().set(node, Some(report).filter(|report| report.wall_ms > 0));
+        let (local_ms, corrected_ms) = (ping.wall_clock_ms, ping.corrected_clock_ms.unwrap_or(ping.wall_clock_ms));
+        self.clocks.lock().set(node, (local_ms > 0).then_some(clock::PeerClock { local_ms, corrected_ms }));
     }
 
     /// The time as far as the brokers' clocks agree on it. Whatever is deleted for its age must

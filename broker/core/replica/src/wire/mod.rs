@@ -382,9 +382,9 @@ pub struct Ping {
     /// The sender's disk is much slower than the others, so leadership should not return to it.
     #[prost(bool, tag = "8")]
     pub is_disk_outlier: bool,
-    /// The current time, counted from when the sender last knew that most clocks agreed.
+    /// The time that the sender uses: its wall clock, unless most brokers disagree with that.
     #[prost(int64, optional, tag = "9")]
-    pub agreed_clock_ms: Option<i64>,
+    pub corrected_clock_ms: Option<i64>,
 }
 
 /// A message of a partition's Raft group.

@@ -100,9 +100,7 @@ impl CleanedSegmentWriter {
             }
             let position = u64::from(self.indexer.state.position) - rest.len() as u64;
             let (chunk, after) = rest.split_at(rest.len().min(write_bytes));
-            let written =
-                fs::write_all_at(&**log, chunk, position).and_then(|()| self.env.correct_modified_time(&**log));
-            written.map_err(|e| Error::io("write", &self.path(FileKind::Log), e))?;
+            fs::write_all_at(&**log, chunk, position).map_err(|e| Error::io("write", &self.path(FileKind::Log), e))?;
             let started = Instant::now();
             self.sync(FileKind::Log, log)?;
             pacer.record_sync(chunk.len(), started.elapsed());

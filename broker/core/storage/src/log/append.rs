@@ -400,7 +400,6 @@ fn write(
             fs::write_all_vectored_at(&*files.log, &mut slices, before.position.into())
         }
     });
-    let written = written.and_then(|()| segment.env.correct_modified_time(&*files.log));
     written.map_err(|e| Error::io("write", &segment.path(FileKind::Log), e))
 }
 

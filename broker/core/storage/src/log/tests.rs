@@ -366,15 +366,25 @@ fn retention_deletes_whole_segments_by_time_and_size() {
 #[test]
 fn a_clock_that_is_behind_does_not_age_records_without_a_timestamp() {
     const DAY_MS: i64 = 86_400_000;
-    let right_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64 + 30 * DAY_MS;
+    fn clock_ms<const DAYS_AHEAD: i64>() -> i64 {
+        std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64 + DAYS_AHEAD * DAY_MS
+    }
     let (temp, env) = temp();
     let directory = temp.path().join("t-0");
-    let mut log = create(&env.clone().with_clock(right_ms), &directory);
-    log.append(&[sized_batch(0, 1, -1, 200)], right_ms()).unwrap();
-    drop(log);
-    let reader = open(&env, &directory, same_boot()).unwrap().0.reader();
-    let start = |now_ms| reader.retention_start(now_ms, Some(DAY_MS as u64), None, 1).unwrap();
-    assert_eq!([start(right_ms()), start(right_ms() + 2 * DAY_MS)], [None, Some(1)]);
+    // The second process has not heard from another broker yet.
+    for (right_ms, is_first) in [(clock_ms::<30> as fn() -> i64, true), (clock_ms::<0>, false)] {
+        let (lag, mut env) = (std::sync::Arc::new(crate::clock_lag::ClockLag::new(right_ms)), env.clone());
+        lag.load(&env, temp.path()).unwrap();
+        env.clock_lag = Some(lag.clone());
+        let mut log = if is_first { create(&env, &directory) } else { open(&env, &directory, same_boot()).unwrap().0 };
+        if is_first {
+            log.append(&[sized_batch(0, 1, -1, 200)], NOW).unwrap();
+        }
+        let start = |now_ms| log.reader().retention_start(now_ms, Some(DAY_MS as u64), None, 1).unwrap();
+        assert_eq!([start(clock_ms::<30>()), start(clock_ms::<32>())], [None, Some(1)]);
+        assert_eq!(lag.has_changed(), is_first);
+        lag.save(&env, temp.path()).unwrap();
+    }
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub(crate) const STRAY_SUFFIX: &str = ".stray";
 const LOCK_FILE: &str = "lock";
 /// Exists while `leat restore` fills the directory.
 pub(crate) const RESTORING_FILE: &str = "restoring";
-const METADATA_FILE_NAMES: [&str; 17] = [
+const METADATA_FILE_NAMES: [&str; 18] = [
     LOCK_FILE,
     "meta",
     "cluster",
@@ -35,6 +35,7 @@ const METADATA_FILE_NAMES: [&str; 17] = [
     "incarnations",
     "scrub",
     "quarantine",
+    crate::clock_lag::FILE_NAME,
     crate::connector_keys::FILE_NAME,
     RESTORING_FILE,
     journal::MANIFEST_NAME,

@@ -44,7 +44,7 @@ impl LogReader {
         let offsets = self.entry_header(entries.start)?.base_offset..self.entry_header(entries.end - 1)?.next_offset();
         self.with_view(|view| {
             let bytes = bytes_from_entry(view, entries.start)?.saturating_sub(bytes_from_entry(view, entries.end)?);
-            let written_ms = view.segments[segment_of_entry(&view.segments, entries.start)?].modified_ms()?;
+            let written_ms = view.segments[segment_of_entry(&view.segments, entries.start)?].written_ms()?;
             Ok(Some(UploadBacklog { entries: entries.clone(), offsets: offsets.clone(), bytes, written_ms }))
         })
     }

@@ -123,7 +123,7 @@ impl LogReader {
         let parse_at =
             |position: usize| BatchHeader::parse(&object[position..]).map_err(|error| corrupt(error.to_string()));
         let (first, last) = (parse_at(header_len)?, parse_at(len - last_frame_len)?);
-        (header.base_offset, header.created_ms) = (first.base_offset, last_segment.modified_ms()?);
+        (header.base_offset, header.created_ms) = (first.base_offset, last_segment.written_ms()?);
         let mut footer = Footer::index(&object, header_len, first_index, block_bytes).map_err(corrupt)?;
         if footer.blocks.last().is_none_or(|block| block.entries.end != next_index) {
             return Err(corrupt(format!("entries {first_index} up to {next_index} do not match their index")));

@@ -67,7 +67,7 @@ impl LogReader {
             let Some(oldest) = view.segments.first() else { return Ok(None) };
             let latest = oldest.max_timestamp()?;
             let is_old = |written| u64::try_from(now_ms.saturating_sub(written)).is_ok_and(|age| age > retention_ms);
-            Ok((latest > now_ms && is_old(oldest.modified_ms()?)).then_some(latest))
+            Ok((latest > now_ms && is_old(oldest.written_ms()?)).then_some(latest))
         })
     }
 

@@ -54,7 +54,7 @@ const LOG_ENDS_EARLY: &str = "it ends where its .entries lists another frame";
 /// One segment of a log.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    pub(crate) env: Env,
+    env: Env,
     directory: Arc<Path>,
     identity: LogIdentity,
     pub(crate) base_offset: i64,
@@ -331,7 +331,7 @@ impl Segment {
 
     /// When the last batch was written, at the latest, in ms since the Unix epoch.
     pub(crate) fn records_written_ms(&self) -> Result<i64> {
-        Ok(self.modified_ms()?.min(self.records_written_ms.load(Ordering::Acquire)))
+        Ok(self.written_ms()?.min(self.corrected(self.records_written_ms.load(Ordering::Acquire))))
     }
 
     /// Call this before frames are written to `log`, so that control frames do not reset the age of
@@ -346,7 +346,16 @@ impl Segment {
         }
     }
 
-    /// Modification time of the `.log` file, in ms since the Unix epoch.
+    /// When the `.log` file was last written, at the latest, in ms since the Unix epoch.
+    pub(crate) fn written_ms(&self) -> Result<i64> {
+        self.modified_ms().map(|modified_ms| self.corrected(modified_ms))
+    }
+
+    fn corrected(&self, modified_ms: i64) -> i64 {
+        self.env.clock_lag.as_ref().map_or(modified_ms, |lag| lag.correct(modified_ms))
+    }
+
+    /// Modification time of the `.log` file, by the machine's clock.
     pub(crate) fn modified_ms(&self) -> Result<i64> {
         let path = self.path(FileKind::Log);
         Ok(self.env.fs.stat(&path).map_err(|e| Error::io("stat", &path, e))?.modified_ms)

@@ -175,8 +175,7 @@ impl SnapshotReceiver {
         if frame.len() != header_len as usize {
             return Err(Error::corrupt(&path, 0, "its header cannot be rewritten in place"));
         }
-        let written = fs::write_all_at(&*file, &frame, 0).and_then(|()| self.env.correct_modified_time(&*file));
-        written.map_err(|e| Error::io("write", &path, e))?;
+        fs::write_all_at(&*file, &frame, 0).map_err(|e| Error::io("write", &path, e))?;
         file.sync_data().map_err(|e| Error::io("sync", &path, e))?;
         let (entries, end_offset) = rebuild(&*self.env.fs, &self.staging_directory, &header, file)?;
         let end = match header.cleaned {

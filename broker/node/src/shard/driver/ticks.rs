@@ -5,7 +5,7 @@ use leat_protocol::records::entry::EntryKind;
 use leat_replica::Event;
 
 use super::{Phase, ReplicaDriver};
-use crate::clock::now_ms;
+use crate::clock::pipeline_ms;
 use crate::partition::NO_PERIODIC_TICKS;
 use crate::shard::Ticket;
 
@@ -16,7 +16,7 @@ impl ReplicaDriver {
         let replica = &mut open.replica;
         let Some(interval_ms) = self.partition.tick_interval_ms() else { return replica.set_transaction_tick(None) };
         // The elapsed time, which comes first, is 0: only pipelines measure idle time.
-        let (mut payload, wall_ms) = ([0; 16], now_ms());
+        let (mut payload, wall_ms) = ([0; 16], pipeline_ms());
         payload[8..].copy_from_slice(&wall_ms.to_be_bytes());
         replica.set_transaction_tick(Some(payload));
         // The tick of an earlier term may have been truncated.

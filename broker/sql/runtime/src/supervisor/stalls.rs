@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use leat_metadata::{Image, PipelineTopicIds, Statement};
-use leat_node::clock::{SKEW_MS_MAX, now_ms};
+use leat_node::clock::{SKEW_MS_MAX, timestamp_ms};
 use leat_node::server::Server;
 use leat_pipeline::operator::{OperatorId, inputs};
 use leat_storage::GroupId;
@@ -98,7 +98,7 @@ fn check(
 /// `NOW()` never goes back, so it stands still after a clock that was ahead is corrected.
 fn describe_future_clock(clock_ms: i64) -> Option<String> {
     // Two clocks that are accepted can be off in opposite directions.
-    let ahead_ms = u64::try_from(clock_ms.saturating_sub(now_ms())).ok().filter(|ms| *ms > 2 * SKEW_MS_MAX)?;
+    let ahead_ms = u64::try_from(clock_ms.saturating_sub(timestamp_ms())).ok().filter(|ms| *ms > 2 * SKEW_MS_MAX)?;
     Some(format!(
         "its NOW() is {} s in the future, because a broker's clock was wrong. Its results are those of that time \
          until then; correct the clock, and drop and create the pipeline again",

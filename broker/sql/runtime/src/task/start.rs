@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use leat_node::clock::now_ms;
+use leat_node::clock::pipeline_ms;
 use leat_operators::stage::Target;
 use leat_pipeline::operator::{Control, History, PipelineStart, SourcePartitions};
 use leat_plan::{Stage, StartPosition};
@@ -58,8 +58,15 @@ impl Task {
             Task::wait_for_commit(self.propose_roll()).await?;
         }
         let (pipeline, scan) = (role.pipeline.number, role.stage.scan_index());
-        self.commit(&Control::Start(PipelineStart { pipeline, offset, wall_ms: now_ms(), history, scan, watermark }))
-            .await
+        self.commit(&Control::Start(PipelineStart {
+            pipeline,
+            offset,
+            wall_ms: pipeline_ms(),
+            history,
+            scan,
+            watermark,
+        }))
+        .await
     }
 
     fn history_from(&self, offset: i64, is_trimmed: bool) -> History {

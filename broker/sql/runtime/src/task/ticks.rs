@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use super::stall::STALL_POLL_INTERVAL;
 use super::{ActiveTask, Pace, TaskExit};
 use crate::log;
-use leat_node::clock::now_ms;
+use leat_node::clock::pipeline_ms;
 
 /// How often an idle partition checks the watermarks of the others.
 pub(super) const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -32,7 +32,7 @@ impl ActiveTask<'_> {
         LeaderClocks {
             inactive_ms: duration_to_ms(self.task.last_entry_at.get().elapsed()),
             until_flush_ms: flush_ms.saturating_sub(unflushed_ms),
-            wall_ms: now_ms(),
+            wall_ms: pipeline_ms(),
             committed_wall_ms: self.committed_wall_ms,
         }
     }
@@ -101,7 +101,7 @@ impl ActiveTask<'_> {
     pub(super) async fn tick(&mut self) -> Result<(), TaskExit> {
         let now = Instant::now();
         let elapsed_ms = duration_to_ms(now.saturating_duration_since(self.task.last_entry_at.replace(now)));
-        self.committed_wall_ms = now_ms();
+        self.committed_wall_ms = pipeline_ms();
         self.task.commit(&Control::Tick(Tick { elapsed_ms, wall_ms: self.committed_wall_ms })).await
     }
 }

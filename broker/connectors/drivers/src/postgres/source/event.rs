@@ -98,7 +98,9 @@ struct Envelope {
 
 impl Envelope {
     fn record<'a>(&self, key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> Record<'a> {
-        Record { key, value, headers: &[], timestamp_ms: self.transaction.map(|it| it.timestamp_ms) }
+        // The time of a snapshot is that of this machine's clock, which the broker may know to be wrong.
+        let timestamp_ms = self.transaction.filter(|_| !self.is_snapshot).map(|it| it.timestamp_ms);
+        Record { key, value, headers: &[], timestamp_ms }
     }
 
     fn write(&mut self, op: u8, key: Option<&[u8]>, rows: [Option<&[u8]>; 2], output: &mut dyn SourceOutput) {
