@@ -38,7 +38,7 @@ function showFailure(error) {
     const hasEnded = hasToken();
     forgetToken();
     showLogin({ challenge: error.challenge, hasEnded, onLogin: start });
-  } else if (error instanceof ApiError && error.status === 403 && error.message.includes("use https")) {
+  } else if (error instanceof ApiError && error.causeCode === "https-required") {
     showHttpsRequired();
   } else {
     replace(document.body, h("main", { class: "centered" }, errorState(error, start)));

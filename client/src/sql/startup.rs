@@ -11,9 +11,6 @@ use tokio::time::{sleep, timeout};
 use super::Sql;
 use crate::Error;
 
-/// How the response of `/readyz` begins. A broker that is not ready for another reason still serves SQL.
-const STARTING: [&str; 2] = ["the broker is starting", "the broker's metadata may be outdated"];
-
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REASON_BYTES_MAX: usize = 64 << 10;
 
@@ -43,11 +40,16 @@ impl Sql {
     }
 
     async fn startup_reason(&self) -> Result<Option<String>, Error> {
-        Ok(self.not_ready_reason().await?.filter(|reason| STARTING.iter().any(|it| reason.starts_with(it))))
+        Ok(self.readiness().await?.and_then(|(reason, is_starting)| is_starting.then_some(reason)))
     }
 
     /// `None` if the broker is ready.
     pub(crate) async fn not_ready_reason(&self) -> Result<Option<String>, Error> {
+        Ok(self.readiness().await?.map(|(reason, _)| reason))
+    }
+
+    /// Why the broker is not ready, and whether it is starting. With any other cause, it still serves SQL.
+    async fn readiness(&self) -> Result<Option<(String, bool)>, Error> {
         let request = Request::get("/readyz").header(HOST, &self.endpoint.address).body(Full::default());
         let request = request.map_err(|error| Error::Invalid(error.to_string()))?;
         let mut connection = self.endpoint.open().await?;
@@ -55,8 +57,9 @@ impl Sql {
         if response.status() != StatusCode::SERVICE_UNAVAILABLE {
             return Ok(None);
         }
+        let is_starting = response.headers().get("leat-cause").is_some_and(|cause| cause == "starting");
         let body = Limited::new(response.into_body(), REASON_BYTES_MAX).collect().await.ok();
         let reason = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
-        Ok(Some(reason.unwrap_or_default()))
+        Ok(Some((reason.unwrap_or_default(), is_starting)))
     }
 }

@@ -5,6 +5,8 @@ import { parseJson, printJson } from "./json.js";
 export class ApiError extends Error {
   /** The `WWW-Authenticate` header of a 401. */
   challenge = "";
+  /** The `Leat-Cause` header. */
+  causeCode = "";
 
   /**
    * @param {number} status The HTTP status, or 0 if the broker cannot be reached.
@@ -112,6 +114,7 @@ async function request(method, target, { query = {}, body, headers, signal } = {
   if (response.ok) return response;
   const error = await responseError(response);
   error.challenge = response.headers.get("WWW-Authenticate") ?? "";
+  error.causeCode = response.headers.get("Leat-Cause") ?? "";
   if (response.status === 401 && sent === authorization) connection.dispatchEvent(new Event("unauthorized"));
   throw error;
 }

@@ -45,7 +45,7 @@ pub(super) async fn authenticate(
         if header.is_some() {
             Rejection::new("", reason).audit(server, anonymous.caller(), MECHANISM);
         }
-        return Err(ApiError::new(StatusCode::FORBIDDEN, reason));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, reason).with_cause(crate::error::Cause::HttpsRequired));
     }
     let listeners = EligibleListeners::new(server, peer);
     let unauthorized = |reason: &str| {

@@ -351,7 +351,10 @@ async fn readiness(context: &Context, query: Option<&str>) -> Result<(), health:
 }
 
 fn health_response(health: Result<(), health::HealthError>) -> ApiResult {
-    health.map(|()| response(CONTENT_TYPE_TEXT, "ok\n".into())).map_err(|reason| unavailable(&reason.to_string()))
+    health.map(|()| response(CONTENT_TYPE_TEXT, "ok\n".into())).map_err(|reason| {
+        let error = unavailable(&reason.to_string());
+        if reason.is_starting() { error.with_cause(crate::error::Cause::Starting) } else { error }
+    })
 }
 
 fn unavailable(reason: &str) -> ApiError {

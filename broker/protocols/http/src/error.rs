@@ -19,6 +19,13 @@ pub(crate) struct ApiError {
     header: Option<Box<(HeaderName, HeaderValue)>>,
 }
 
+/// The values of the header `Leat-Cause`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Cause {
+    Starting,
+    HttpsRequired,
+}
+
 impl ApiError {
     /// An error whose code is its status.
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> ApiError {
@@ -35,6 +42,15 @@ impl ApiError {
 
     pub(crate) fn with_header(self, name: HeaderName, value: HeaderValue) -> ApiError {
         ApiError { header: Some(Box::new((name, value))), ..self }
+    }
+
+    /// Names the cause, for clients that act on it.
+    pub(crate) fn with_cause(self, cause: Cause) -> ApiError {
+        let code = match cause {
+            Cause::Starting => "starting",
+            Cause::HttpsRequired => "https-required",
+        };
+        self.with_header(HeaderName::from_static("leat-cause"), HeaderValue::from_static(code))
     }
 
     pub(crate) fn into_json(self, content_type: &'static str) -> Response {

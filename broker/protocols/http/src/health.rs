@@ -20,7 +20,6 @@ pub enum HealthError {
     Removed,
     #[error("the broker is fenced: {0}")]
     Fenced(FenceReason),
-    // Clients wait for these three, which they recognize by the words before the colon.
     #[error("the broker's metadata may be outdated: {reason}")]
     StaleMetadata { reason: String },
     #[error("the broker is starting: waiting for the metadata leader; brokers {alive:?} are up")]
@@ -33,6 +32,13 @@ pub enum HealthError {
     Fatal(String),
     #[error(transparent)]
     Shard(#[from] watchdog::ShardFault),
+}
+
+impl HealthError {
+    /// Whether a client should wait for the broker.
+    pub(crate) fn is_starting(&self) -> bool {
+        matches!(self, Self::StaleMetadata { .. } | Self::NoMetadataLeader { .. } | Self::Loading)
+    }
 }
 
 /// How long a shard may take to respond. Even a busy shard responds within milliseconds.

@@ -30,8 +30,10 @@ impl Startup {
             "/v1/sql" => Endpoint::Sql,
             _ => Endpoint::NotFound,
         };
-        let unavailable =
-            |reason: &str| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("the broker is starting{reason}"));
+        let unavailable = |reason: &str| {
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("the broker is starting{reason}"))
+                .with_cause(crate::error::Cause::Starting)
+        };
         let error = match (origin::check(request, peer, Sensitivity::Public, &self.config), &endpoint) {
             (Err(error), _) => ApiError::new(StatusCode::FORBIDDEN, error.to_string()),
             (Ok(()), Endpoint::Liveness) => return response(CONTENT_TYPE_TEXT, "ok\n".into()),
