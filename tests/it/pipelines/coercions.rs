@@ -114,6 +114,24 @@ async fn a_conversion_is_exact_or_warns() {
         (select("TRANSFORM(ARRAY[b], x => STRUCT(n := 1, v := x))[1]->v % 1000"), json!(6)),
         (select("ARRAY_AGG(a ORDER BY b)[1] % 1000"), json!(7)),
         (recursion("UNION ALL", "x"), json!(7)),
+        (recursion("UNION", "x"), json!(7)),
+        (recursion("UNION", "x + INTERVAL '1' SECOND"), json!(7)),
+        (select("CAST(a + INTERVAL '1' SECOND - INTERVAL '1' MINUTE AS BIGINT)"), json!(-58_999_998_993_i64)),
+        (select("LAG(a, 1, b + INTERVAL '1' SECOND) OVER (ORDER BY a) % 1000"), json!(6)),
+        (select("MAX_BY(a, b) OVER () % 1000"), json!(7)),
+        (select("MIN_BY(b, 1) OVER (ORDER BY a) % 1000"), json!(6)),
+        (select("NULLIF(a, TIMESTAMP '2020-01-01 00:00:00') % 1000"), json!(7)),
+        (select("TRANSFORM(ARRAY_DISTINCT(ARRAY[b, a, NULL, b]), x => x % 1000)"), json!([6, 7, null])),
+        (select("ARRAY_APPEND(ARRAY[a], b)[2] % 1000"), json!(6)),
+        (select("ARRAY_UNION(ARRAY[a], ARRAY[a, b])[2] % 1000"), json!(6)),
+        (select("ARRAY_EXCEPT(ARRAY[a, b], ARRAY[a])[1] % 1000"), json!(6)),
+        (select("ARRAY_REMOVE(ARRAY[a], TIMESTAMP '2020-01-01 00:00:00')[1] % 1000"), json!(7)),
+        (select("MAP_ENTRIES(MAP('k' := a))[1]->value % 1000"), json!(7)),
+        (select("COLLECT_SET(a)[1] % 1000"), json!(7)),
+        (select("TOPKDISTINCT(b, 2)[1] % 1000"), json!(6)),
+        (select("ARRAY_AGG(DISTINCT a ORDER BY a)[1] % 1000"), json!(7)),
+        (select("ARRAY_AGG(DISTINCT a)[1] % 1000"), json!(7)),
+        (select("(COLLECT_SET(a) OVER ())[1] % 1000"), json!(7)),
         (select("a + (b - a) = b"), json!(true)),
         (select("EPOCH_US((t + INTERVAL '1' SECOND - t) / 400000)"), json!(2)),
         (select("CAST(t + INTERVAL '1' SECOND AS BIGINT)"), json!(1_000_005)),
@@ -123,14 +141,6 @@ async fn a_conversion_is_exact_or_warns() {
         assert!(!warns(&fixture, &query, LOST).await, "{query}");
     }
     fixture.execute("CREATE STREAM copied WITH (value_format='JSON') AS SELECT a FROM spans").await;
-    for query in [
-        select("ARRAY_DISTINCT(ARRAY[a])[1] % 1000"),
-        select("LAG(a, 1, b + INTERVAL '1' SECOND) OVER (ORDER BY a) % 1000"),
-        recursion("UNION", "x"),
-        recursion("UNION ALL", "x + INTERVAL '1' SECOND"),
-        "SELECT a % 1000 FROM copied".to_owned(),
-    ] {
-        assert!(warns(&fixture, &query, LOST).await, "{query}");
-    }
+    assert!(warns(&fixture, "SELECT a % 1000 FROM copied", LOST).await);
     fixture.stop();
 }

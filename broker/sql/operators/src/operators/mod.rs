@@ -75,7 +75,9 @@ pub(crate) fn build(kind: &NodeKind, setup: &Setup) -> Built {
         NodeKind::Analytic(plan) => analytic::build(plan, setup),
         NodeKind::MatchRecognize(plan) => pattern::build(plan, setup),
         NodeKind::Sort(order) => Ok(sort::build(order, setup)),
-        NodeKind::Recursion(Recursion::Loop { term, is_distinct }) => Ok(recursion::build(term, *is_distinct, setup)),
+        NodeKind::Recursion(Recursion::Loop { term, distinct_columns }) => {
+            Ok(recursion::build(term, *distinct_columns, setup))
+        }
         NodeKind::Recursion(_) => Err(PlanError::Invalid("a recursion has no physical plan")),
         NodeKind::Sleep { seconds } => Ok(sleep::build(*seconds)),
         NodeKind::Sink(sink) => sink::build(sink, setup),

@@ -35,7 +35,7 @@ impl Buffer {
 #[derive(Debug)]
 struct Loop {
     term: Graph,
-    is_distinct: bool,
+    distinct_columns: Option<usize>,
     setup: Setup,
     /// The working table, and the other inputs.
     inputs: Vec<Buffer>,
@@ -44,10 +44,10 @@ struct Loop {
     iteration_count: u32,
 }
 
-pub(super) fn build(term: &Graph, is_distinct: bool, setup: &Setup) -> Box<dyn Operator> {
+pub(super) fn build(term: &Graph, distinct_columns: Option<usize>, setup: &Setup) -> Box<dyn Operator> {
     Box::new(Loop {
         term: Graph { limits: setup.limits, ..term.clone() },
-        is_distinct,
+        distinct_columns,
         setup: setup.clone(),
         inputs: setup.inputs.iter().map(|_| Buffer::default()).collect(),
         next_working_table: Buffer::default(),
@@ -58,12 +58,14 @@ pub(super) fn build(term: &Graph, is_distinct: bool, setup: &Setup) -> Box<dyn O
 
 impl Loop {
     fn add_result(&mut self, mut weight: i64, row: &[u8], cx: &mut Context<'_>) -> Result<(), StageError> {
-        if self.is_distinct {
-            let seen = self.setup.table(0).group(&[]);
-            if cx.state.get(seen, row, &mut Vec::new())? {
+        if let Some(count) = self.distinct_columns {
+            let mut rest = Reader::new(row);
+            (0..count).try_for_each(|_| rest.skip_value().map(drop))?;
+            let (seen, key) = (self.setup.table(0).group(&[]), &row[..row.len() - rest.remaining()]);
+            if cx.state.get(seen, key, &mut Vec::new())? {
                 return Ok(());
             }
-            cx.state.put(seen, row, &[0])?;
+            cx.state.put(seen, key, &[0])?;
             weight = 1;
         }
         self.next_working_table.push(weight, row);

@@ -12,11 +12,12 @@ pub enum Recursion {
     /// In a logical plan: the rows of its input, and then those of the previous iteration.
     WorkingTable,
     /// In a logical plan: all rows of a working table, which is the first input. The second is the
-    /// recursive term.
-    Union { is_distinct: bool },
+    /// recursive term. With `distinct_columns`, a row is dropped if an earlier one equals it in that many first
+    /// columns.
+    Union { distinct_columns: Option<usize> },
     /// Runs `term` until it adds no row. The first input has the initial rows. The others are the parts
     /// of the recursive term that are the same in each iteration.
-    Loop { term: Box<Graph>, is_distinct: bool },
+    Loop { term: Box<Graph>, distinct_columns: Option<usize> },
 }
 
 /// Weights and encoded rows.

@@ -14,7 +14,7 @@ pub(super) fn extract_terms(mut graph: Graph, options: &Options<'_>) -> Result<G
     if first_union(&graph).is_some() {
         graph = push_down(graph, Pass { is_strict: options.is_strict, prepares_joins: true });
     }
-    while let Some((id, is_distinct)) = first_union(&graph) {
+    while let Some((id, distinct_columns)) = first_union(&graph) {
         let (root, changing) = (graph.nodes.len() - 1, graph.changing());
         let (term, mut inputs) = split(&graph, graph.nodes[id].inputs[0], graph.nodes[id].inputs[1]);
         let term = Graph { is_batch: true, ..optimize_with(term, &Options { join_order: None, ..*options })?.0 };
@@ -24,16 +24,16 @@ pub(super) fn extract_terms(mut graph: Graph, options: &Options<'_>) -> Result<G
                 inputs[*port] = final_rows(&mut graph, rows, changing[inputs[*port]]);
             }
         }
-        graph.nodes[id].kind = NodeKind::Recursion(Recursion::Loop { term: Box::new(term), is_distinct });
+        graph.nodes[id].kind = NodeKind::Recursion(Recursion::Loop { term: Box::new(term), distinct_columns });
         graph.nodes[id].inputs = inputs;
         graph = sorted_from(graph, root);
     }
     Ok(graph)
 }
 
-fn first_union(graph: &Graph) -> Option<(NodeId, bool)> {
+fn first_union(graph: &Graph) -> Option<(NodeId, Option<usize>)> {
     graph.nodes.iter().enumerate().find_map(|(id, node)| match node.kind {
-        NodeKind::Recursion(Recursion::Union { is_distinct }) => Some((id, is_distinct)),
+        NodeKind::Recursion(Recursion::Union { distinct_columns }) => Some((id, distinct_columns)),
         _ => None,
     })
 }

@@ -142,7 +142,13 @@ impl Binder<'_> {
             if needed == types && needed_times == times {
                 let next = self.project(operands[1].0.clone(), &converted(&operands[1].0, &types, &times)?)?;
                 return self
-                    .add(NodeKind::Recursion(Recursion::Union { is_distinct }), vec![node, next], columns)
+                    .add(
+                        NodeKind::Recursion(Recursion::Union {
+                            distinct_columns: is_distinct.then_some(columns.len()),
+                        }),
+                        vec![node, next],
+                        columns,
+                    )
                     .map(named);
             }
             (types, times) = (needed, needed_times);

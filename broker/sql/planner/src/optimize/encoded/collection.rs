@@ -1,10 +1,10 @@
 //! Companions within arrays and maps. A lambda or a sort gets each element as a pair with its companion.
 
-use leat_values::expr::function::ENCODED_PAIRS;
+use leat_values::expr::function::{ENCODED_ELEMENTS, ENCODED_PAIRS};
 use leat_values::expr::{Expr, Lambda, LambdaOp};
 use leat_values::value::{Type, Value};
 
-use super::row::{Row, element};
+use super::row::{Row, either, element, is_collection};
 use crate::optimize::expressions::{columns_of, size_of, substitute};
 
 /// Pairing doubles an expression, also in each enclosing call, so a larger one loses its companion.
@@ -14,13 +14,16 @@ const PAIRED_NODES_MAX: usize = 1_000;
 const OWN: usize = 0;
 const COMPANION: usize = 1;
 
+/// Their names, where an aggregate collects pairs.
+const PAIR_FIELDS: [&str; 2] = ["_own", "_companion"];
+
 impl Row<'_> {
     /// Turns a collection into one of pairs, and returns the type of its companion.
     fn pair(&self, collection: &mut Expr, keeps_nulls: bool) -> Option<Type> {
         if size_of(collection) > PAIRED_NODES_MAX {
             return None;
         }
-        let (companion, data_type) = self.companion(collection).filter(|it| it.1 != Type::Null)?;
+        let (companion, data_type) = self.companion(collection).filter(|it| is_collection(&it.1))?;
         *collection = Expr::Call(
             &ENCODED_PAIRS,
             vec![collection.clone(), companion, Expr::Literal(Value::Bool(keeps_nulls))],
@@ -73,6 +76,17 @@ impl Row<'_> {
         }
     }
 
+    /// [`Row::replace`] for a function whose result has elements of these arrays. It compares the values
+    /// themselves, so that their companions cannot change which it keeps.
+    pub(super) fn replace_elements(&self, expr: &mut Expr, mut arrays: Vec<Expr>) -> Option<Type> {
+        let mut item = Type::Null;
+        for array in arrays.iter_mut().filter(|it| self.companion(it).is_none_or(|it| it.1 != Type::Null)) {
+            item = either(item, element(self.pair(array, true)?)?)?;
+        }
+        *expr = Expr::Call(&ENCODED_ELEMENTS, [vec![expr.clone()], arrays].concat(), None);
+        Some(Type::Array(item.into()))
+    }
+
     /// [`Row::replace`] for a lambda or a sort.
     pub(super) fn replace_collection(&self, expr: &mut Expr) -> Option<Type> {
         let paired = match expr {
@@ -94,6 +108,23 @@ impl Row<'_> {
         unpair(expr, COMPANION, &paired);
         Some(paired)
     }
+}
+
+/// The argument of an aggregate that drops duplicates: a value with its companion, or null.
+pub(super) fn pair_of(own: (Expr, Type), companion: (Expr, Type)) -> (Expr, Type) {
+    let fields = PAIR_FIELDS.map(str::to_owned).into_iter().zip([own.1, companion.1]);
+    let is_null = Expr::IsNull(own.0.clone().into());
+    let pair = Expr::Case(vec![(is_null, Expr::Literal(Value::Null))], Expr::Struct(vec![own.0, companion.0]).into());
+    (pair, Type::Struct(fields.collect()))
+}
+
+/// If the companion of a column consists of [`pair_of`]: the one that has an element for each of the column's.
+pub(super) fn of_collected(column: usize, (companion, data_type): &(usize, Type)) -> Option<(Expr, Type)> {
+    let Type::Array(item) = data_type else { return None };
+    let Type::Struct(fields) = &**item else { return None };
+    let (_, item) = fields.get(COMPANION).filter(|(name, _)| name == PAIR_FIELDS[COMPANION])?;
+    let arguments = vec![Expr::Column(column), Expr::Column(*companion)];
+    Some((Expr::Call(&ENCODED_ELEMENTS, arguments, None), Type::Array(item.clone().into())))
 }
 
 fn field(column: usize, index: usize) -> Expr {

@@ -15,7 +15,7 @@ use leat_values::value::{Type, Value};
 
 pub(crate) use self::row::reads_encoded_field;
 use self::row::{Outcome, Row};
-use super::expressions::{map_references, passed_columns, push_selection};
+use super::expressions::{map_references, passed_columns, push_columns, push_selection};
 use super::order;
 use crate::notice::{Code, Notice};
 
@@ -61,13 +61,10 @@ fn attempt(graph: &mut Graph, encoded_type: EncodedType<'_>, lost: &mut Vec<(Nod
                 kept.retain(|it| !lost.contains(&(outputs.len(), it.0)));
                 keep(&mut rewritten, &mut node.inputs[0], &mut rows[0], &kept);
             }
-            NodeKind::Recursion(Recursion::Union { is_distinct }) => {
+            NodeKind::Recursion(Recursion::Union { .. }) => {
                 let (needed, known) = (rows[0].companions.clone(), lost.len());
                 for (column, data_type) in &needed {
-                    // A companion must not tell duplicates apart.
-                    if *is_distinct
-                        || rows[1].column(*column).is_none_or(|(_, it)| it != *data_type && it != Type::Null)
-                    {
+                    if rows[1].column(*column).is_none_or(|(_, it)| it != *data_type && it != Type::Null) {
                         lost.push((first_input, *column));
                     }
                 }
@@ -79,7 +76,8 @@ fn attempt(graph: &mut Graph, encoded_type: EncodedType<'_>, lost: &mut Vec<(Nod
             NodeKind::Sink(sink) if outcome.has_resolved.get() => notices.extend(unconverted_times(sink, &rows[0])),
             _ => {}
         }
-        let slots = if carries { rewrite(&mut node, &rows, encoded_type) } else { own(0..node.columns.len()) };
+        let slots =
+            if carries { rewrite(&mut rewritten, &mut node, &rows, encoded_type) } else { own(0..node.columns.len()) };
         let (width, is_root) = (node.columns.len(), matches!(node.kind, NodeKind::Sink(_) | NodeKind::Collect));
         let (mut row, mut order, mut columns) = (Row::new(width, &outcome), vec![0; width], Vec::new());
         for (position, slot) in slots.into_iter().enumerate() {
@@ -149,9 +147,8 @@ fn keep(graph: &mut Graph, input: &mut NodeId, row: &mut Row<'_>, kept: &[(usize
 }
 
 /// Resolves the calls in a node, and lets it emit companions. Returns its new output columns.
-fn rewrite(node: &mut Node, rows: &[Row<'_>], encoded_type: EncodedType<'_>) -> Vec<Slot> {
+fn rewrite(graph: &mut Graph, node: &mut Node, rows: &[Row<'_>], encoded_type: EncodedType<'_>) -> Vec<Slot> {
     let width = node.columns.len();
-    let with_input = |further: Vec<Slot>| [passed(&rows[0], 0), own(rows[0].width..width), further].concat();
     if matches!(node.kind, NodeKind::MatchRecognize(_)) {
         let (first, count) = (rows[0].width, rows[0].companions.len());
         map_references(&mut node.kind, &|_, column| if column < first { column } else { column + count });
@@ -183,14 +180,14 @@ fn rewrite(node: &mut Node, rows: &[Row<'_>], encoded_type: EncodedType<'_>) -> 
         NodeKind::Aggregate(it) => aggregate(it, &rows[0], width),
         NodeKind::Join(it) => join(it, &rows[0], &rows[1]),
         NodeKind::Over(it) => over(it, &rows[0]),
-        NodeKind::Analytic(it) => with_input(analytic(it, &rows[0])),
+        NodeKind::Analytic(it) => analytic(it, &rows[0], graph, &mut node.inputs[0], width),
         NodeKind::MatchRecognize(it) => pattern(it, &rows[0], width),
-        _ => with_input(Vec::new()),
+        _ => [passed(&rows[0], 0), own(rows[0].width..width)].concat(),
     }
 }
 
 /// Appends the companions of some items, whose results are the columns from `first` on.
-fn extend<T>(items: &mut Vec<T>, first: usize, companion: impl Fn(&T) -> Option<(T, Type)>) -> Vec<Slot> {
+fn extend<T>(items: &mut Vec<T>, first: usize, mut companion: impl FnMut(&T) -> Option<(T, Type)>) -> Vec<Slot> {
     let found = items.iter().zip(first..).filter_map(|(item, column)| {
         companion(item).map(|(item, data_type)| (item, Slot::Companion(column, data_type)))
     });
@@ -261,9 +258,12 @@ fn over(over: &mut Over, row: &Row<'_>) -> Vec<Slot> {
     slots
 }
 
-fn analytic(analytic: &mut Analytic, row: &Row<'_>) -> Vec<Slot> {
-    extend(&mut analytic.calls, row.width, |call| {
-        let (mut call, (argument, data_type)) = (call.clone(), row.column(*call.arguments.first()?)?);
+/// Its calls take only columns, so the arguments that aggregates need are added to its input.
+fn analytic(analytic: &mut Analytic, row: &Row<'_>, graph: &mut Graph, input: &mut NodeId, width: usize) -> Vec<Slot> {
+    let (mut slots, mut arguments) = (passed(row, 0), Vec::new());
+    let companions = extend(&mut analytic.calls, row.width, |call| {
+        let (mut call, column) = (call.clone(), *call.arguments.first()?);
+        let (argument, data_type) = row.column(column)?;
         call.arguments[0] = argument;
         match &mut call.function {
             WindowFunction::NthValue => {}
@@ -272,14 +272,20 @@ fn analytic(analytic: &mut Analytic, row: &Row<'_>) -> Vec<Slot> {
                     row.column(call.arguments[2]).filter(|it| it.1 == data_type || it.1 == Type::Null)?.0;
             }
             WindowFunction::Aggregate(aggregate) => {
-                **aggregate = row::retyped(aggregate, data_type)?;
-                let data_type = aggregate.result_type.clone();
-                return Some((call, data_type));
+                let (mut companion, result_type) = row.call_over_column(aggregate, column)?;
+                let argument = std::mem::replace(&mut companion.argument, aggregate.argument.clone())?;
+                call.arguments[0] = slots.len();
+                slots.push(Slot::Companion(column, companion.argument_type.clone()));
+                arguments.push((argument, (String::new(), companion.argument_type.clone())));
+                **aggregate = companion;
+                return Some((call, result_type));
             }
             _ => return None,
         }
         Some((call, data_type))
-    })
+    });
+    *input = push_columns(graph, *input, arguments);
+    [slots, own(row.width..width), companions].concat()
 }
 
 fn pattern(plan: &mut MatchRecognize, row: &Row<'_>, width: usize) -> Vec<Slot> {

@@ -3,9 +3,11 @@
 use std::cell::Cell;
 
 use leat_plan::{AggregateCall, Function};
-use leat_values::expr::function::ENCODED_FIELD;
-use leat_values::expr::{Expr, LambdaOp};
+use leat_values::expr::function::{ENCODED_FIELD, Returns};
+use leat_values::expr::{Expr, LambdaOp, NumericType, Operator};
 use leat_values::value::{Type, Value};
+
+use super::collection::{of_collected, pair_of};
 
 /// Starts the field names in the companion of a constructed struct, which has null for the fields without one.
 const PARTIAL_FIELD_PREFIX: &str = "_companion_";
@@ -93,9 +95,28 @@ impl<'a> Row<'a> {
         match expr {
             Expr::Literal(Value::Null) => Some(Type::Null),
             Expr::Column(column) => {
+                let companion = self.column(*column)?;
                 let data_type;
-                (*column, data_type) = self.column(*column)?;
+                (*expr, data_type) =
+                    of_collected(*column, &companion).unwrap_or((Expr::Column(companion.0), companion.1));
                 Some(data_type)
+            }
+            _ if let Some(time) = shifted_time(expr) => {
+                *expr = self.nanos_after_shift(expr, time)?;
+                Some(Type::BigInt)
+            }
+            Expr::Call(function, values, None) if let Some(arrays) = element_sources(function.name(), values) => {
+                self.replace_elements(expr, arrays)
+            }
+            Expr::Call(function, values, _) if matches!(function.name(), "NULLIF" | "CANONICAL") => {
+                let (companion, data_type) = self.companion(values.first()?)?;
+                let is_null = Expr::IsNull(expr.clone().into());
+                *expr = Expr::Case(vec![(is_null, Expr::Literal(Value::Null))], companion.into());
+                Some(data_type)
+            }
+            Expr::Call(function, values, _) if let Returns::Entries(key, value) = function.result => {
+                let Type::Map(keys, values) = self.replace(values.first_mut()?)? else { return None };
+                Some(Type::Array(Type::Struct(vec![(key.to_owned(), *keys), (value.to_owned(), *values)]).into()))
             }
             Expr::OrNull(operand) => self.replace(operand),
             Expr::Field(operand, index) => match self.replace(operand)? {
@@ -115,16 +136,29 @@ impl<'a> Row<'a> {
             Expr::Lambda(_) => self.replace_collection(expr),
             Expr::Call(function, ..) if function.name() == "ARRAY_SORT" => self.replace_collection(expr),
             Expr::Call(function, values, None) => match function.name() {
-                "GREATEST" | "LEAST" | "NULLIF" => self.any_of(values).filter(is_comparable),
+                "GREATEST" | "LEAST" => self.any_of(values).filter(is_comparable),
                 "ARRAY_MIN" | "ARRAY_MAX" => element(self.replace(values.first_mut()?)?).filter(is_comparable),
-                "ARRAY_CONCAT" | "ARRAY_CAT" | "MAP_UNION" => self.any_of(values),
-                "CHECK_SIZE" | "ARRAY_REVERSE" | "ARRAY_SLICE" | "SLICE" | "[:]" => self.replace(values.first_mut()?),
+                "ARRAY_CONCAT" | "ARRAY_CAT" | "MAP_UNION" => self.any_of(values).filter(is_collection),
+                "CHECK_SIZE" => self.replace(values.first_mut()?),
+                "ARRAY_REVERSE" | "ARRAY_SLICE" | "SLICE" | "[:]" => {
+                    self.replace(values.first_mut()?).filter(is_collection)
+                }
                 "[]" | "ELEMENT" => element(self.replace(values.first_mut()?)?),
                 "MAP_VALUES" => Some(Type::Array(element(self.replace(values.first_mut()?)?)?.into())),
                 _ => None,
             },
             _ => None,
         }
+    }
+
+    /// The nanoseconds of a time that is `origin` plus or minus an interval. Only they have a companion that counts.
+    fn nanos_after_shift(&self, shifted: &Expr, origin: &Expr) -> Option<Expr> {
+        let compute =
+            |op, left: Expr, right: Expr| Expr::Arithmetic(op, NumericType::BigInt, left.into(), right.into());
+        let nanos = |micros: &Expr| compute(Operator::Multiply, micros.clone(), Expr::Literal(Value::Int(1_000)));
+        let origin = std::iter::successors(Some(origin), |it| shifted_time(it)).last()?;
+        let (exact, _) = self.companion(origin).filter(|it| it.1 == Type::BigInt)?;
+        Some(compute(Operator::Add, nanos(shifted), compute(Operator::Subtract, exact, nanos(origin))))
     }
 
     fn replace_fields(&self, values: &mut [Expr]) -> Option<Type> {
@@ -147,25 +181,73 @@ impl<'a> Row<'a> {
         let argument = call.argument.as_ref()?;
         let over =
             |(argument, data_type)| Some(AggregateCall { argument: Some(argument), ..retyped(call, data_type)? });
-        let call = self
-            .companion(argument)
-            .and_then(over)
-            .or_else(|| over(self.sorted_row(argument, &call.argument_type)?))?;
+        let chosen = |value: &Expr, data_type: &Type| {
+            let companion = self.companion(value)?;
+            Some(if is_distinct(call) { pair_of((value.clone(), data_type.clone()), companion) } else { companion })
+        };
+        let whole =
+            chosen(argument, &call.argument_type).filter(|_| !matches!(call.function, Function::SortedList { .. }));
+        let call = whole.and_then(over).or_else(|| over(sorted_row(argument, &call.argument_type, &chosen)?))?;
         let result_type = call.result_type.clone();
         Some((call, result_type))
     }
 
-    /// For a call such as `MAX_BY`, which orders structs that end with the value.
-    fn sorted_row(&self, argument: &Expr, data_type: &Type) -> Option<(Expr, Type)> {
-        let (mut argument, Type::Struct(mut fields)) = (argument.clone(), data_type.clone()) else { return None };
-        let row = match &mut argument {
-            Expr::Case(_, row) => &mut **row,
-            row => row,
-        };
-        let Expr::Struct(values) = row else { return None };
-        fields.last_mut()?.1 = self.replace(values.last_mut()?)?;
-        Some((argument, Type::Struct(fields)))
+    /// Like [`Row::call`], with a column as the argument.
+    pub(super) fn call_over_column(&self, call: &AggregateCall, column: usize) -> Option<(AggregateCall, Type)> {
+        let over = |argument| self.call(&AggregateCall { argument: Some(argument), ..call.clone() });
+        over(Expr::Column(column)).or_else(|| {
+            let Type::Struct(fields) = &call.argument_type else { return None };
+            let values = (0..fields.len()).map(|index| Expr::Field(Expr::Column(column).into(), index));
+            let is_null = Expr::IsNull(Expr::Column(column).into());
+            over(Expr::Case(vec![(is_null, Expr::Literal(Value::Null))], Expr::Struct(values.collect()).into()))
+        })
     }
+}
+
+/// The companion of a value of some type, and its type.
+type Companion<'a> = &'a dyn Fn(&Expr, &Type) -> Option<(Expr, Type)>;
+
+/// For a call such as `MAX_BY`, which orders structs that end with the value.
+fn sorted_row(argument: &Expr, data_type: &Type, companion: Companion<'_>) -> Option<(Expr, Type)> {
+    let (mut argument, Type::Struct(mut fields)) = (argument.clone(), data_type.clone()) else { return None };
+    let row = match &mut argument {
+        Expr::Case(_, row) => &mut **row,
+        row => row,
+    };
+    let (Expr::Struct(values), (_, data_type)) = (row, fields.last_mut()?) else { return None };
+    let value = values.last_mut()?;
+    (*value, *data_type) = companion(value, data_type)?;
+    Some((argument, Type::Struct(fields)))
+}
+
+/// The operand of an expression that can be a step in adding an interval to a time.
+fn shifted_time(expr: &Expr) -> Option<&Expr> {
+    match expr {
+        Expr::Arithmetic(Operator::Add | Operator::Subtract, _, time, _) => Some(time),
+        Expr::Cast { operand, from, to, .. } if from.is_micros() && to.is_micros() => Some(operand),
+        Expr::Call(function, values, _) if matches!(function.name(), "TIMEADD" | "TIMESUB" | "WITH_MICROS") => {
+            values.last()
+        }
+        _ => None,
+    }
+}
+
+/// The arrays from which a function that compares elements takes those of its result.
+fn element_sources(function: &str, arguments: &[Expr]) -> Option<Vec<Expr>> {
+    Some(match (function, arguments) {
+        ("ARRAY_DISTINCT" | "ARRAY_EXCEPT" | "ARRAY_INTERSECT" | "ARRAY_REMOVE", [array, ..]) => vec![array.clone()],
+        ("ARRAY_UNION", arrays) => arrays.to_vec(),
+        ("ARRAY_APPEND" | "ARRAY_REPLACE", [array, .., added]) | ("ARRAY_PREPEND", [added, array]) => {
+            vec![array.clone(), Expr::Array(vec![added.clone()])]
+        }
+        _ => return None,
+    })
+}
+
+/// Whether a call drops duplicates, which its companion must not tell apart.
+fn is_distinct(call: &AggregateCall) -> bool {
+    use Function::{Set, SortedList, TopKDistinct};
+    matches!(call.function, Set { .. } | TopKDistinct { .. } | SortedList { is_distinct: true, .. })
 }
 
 /// The type of a companion that is one of two.
@@ -174,6 +256,11 @@ pub(super) fn either(first: Type, second: Type) -> Option<Type> {
         (Type::Null, other) | (other, Type::Null) => Some(other),
         (first, second) => (first == second).then_some(first),
     }
+}
+
+/// The companion of an array or map is none if it is the text of the whole.
+pub(super) fn is_collection(companion: &Type) -> bool {
+    matches!(companion, Type::Array(_) | Type::Map(..))
 }
 
 pub(super) fn element(collection: Type) -> Option<Type> {
@@ -190,18 +277,20 @@ fn is_comparable(data_type: &Type) -> bool {
 }
 
 /// The same call for another type of argument, if it only chooses among its arguments.
-pub(super) fn retyped(call: &AggregateCall, argument_type: Type) -> Option<AggregateCall> {
+fn retyped(call: &AggregateCall, argument_type: Type) -> Option<AggregateCall> {
     use Function::{Earliest, Latest, Max, Min};
     let result_type = match call.function {
+        // A pair is ordered by its value.
+        Function::Set { .. } | Function::TopKDistinct { .. } => Type::Array(argument_type.clone().into()),
         _ if !is_comparable(&argument_type) && !matches!(call.function, Earliest { .. } | Latest { .. }) => {
             return None;
         }
-        Function::SortedList { is_distinct: false, .. } => {
+        Function::SortedList { .. } => {
             let Type::Struct(fields) = &argument_type else { return None };
             Type::Array(fields.last()?.1.clone().into())
         }
         Min | Max | Earliest { count: None, .. } | Latest { count: None, .. } => argument_type.clone(),
-        Function::Mode { .. } => argument_type.clone(),
+        Function::Mode { .. } | Function::Attr => argument_type.clone(),
         Function::Percentile(it) if !it.is_continuous => argument_type.clone(),
         Earliest { .. } | Latest { .. } | Function::TopK { .. } => Type::Array(argument_type.clone().into()),
         _ => return None,

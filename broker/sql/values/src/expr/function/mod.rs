@@ -42,7 +42,9 @@ pub use random::RANDOM;
 pub use resolution::Resolution;
 pub use search::{ASCII_CLASSES, LIKE};
 pub use signature::{Parameter, Returns};
-pub use strict::{CANONICAL, CHECK_NOT_NULL, CONFORM, ENCODED_FIELD, ENCODED_PAIRS, ORDINAL, TIME_COUNT};
+pub use strict::{
+    CANONICAL, CHECK_NOT_NULL, CONFORM, ENCODED_ELEMENTS, ENCODED_FIELD, ENCODED_PAIRS, ORDINAL, TIME_COUNT,
+};
 pub use temporal::is_field as is_time_field;
 
 use super::{EvalError, Expr, JsonPath, Pattern, TimeFormat};
@@ -325,7 +327,7 @@ pub(super) fn storable() -> impl Iterator<Item = &'static Function> {
         .chain(postgresql)
         .chain(time_overloads())
         .chain([&CANONICAL, &ORDINAL, &CONFORM, &CHECK_NOT_NULL, &ENCODED_FIELD, &ENCODED_PAIRS, &TIME_COUNT])
-        .chain([&ksql::COMPLETE_DATE, &ksql::CHECK_ARITHMETIC, &ASCII_CLASSES, &RANDOM])
+        .chain([&ksql::COMPLETE_DATE, &ksql::CHECK_ARITHMETIC, &ASCII_CLASSES, &RANDOM, &ENCODED_ELEMENTS])
         .chain([&LIKE, &CUBE, &JSON_ITEMS, &NO_JSON, &CHECK_RESULT, &CHECK_SIZE, &SINGLE_ROW, &DESCENDING])
 }
 

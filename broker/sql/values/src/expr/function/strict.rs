@@ -1,5 +1,7 @@
 //! Overloads for the dialects in which a function returns the true value or fails.
 
+use std::collections::BTreeMap;
+
 use super::Parameter::{Any, Array, Bytes, Integer, Text};
 use super::{
     Arguments, CallContext, Eval, EvalResult, Function, Parameter, Returns, Semantics, function_with, int_arg, search,
@@ -80,6 +82,14 @@ pub static ENCODED_PAIRS: Function = strict(
     Eval::Plain(|v| Ok(pairs(&v[0], &v[1], v[2].as_bool() == Some(true)))),
 );
 
+/// Replaces each element of an array by its counterpart in the other arguments, which are arrays of
+/// [`ENCODED_PAIRS`].
+pub static ENCODED_ELEMENTS: Function = Function {
+    variadic: true,
+    takes_null: true,
+    ..strict(&["ENCODED_ELEMENTS"], &[Any, Any], Returns::First, Eval::Plain(counterparts))
+};
+
 /// Returns a number. The other arguments tell the compiler which type it counts, and whether in nanoseconds.
 pub static TIME_COUNT: Function =
     strict(&["TIME_COUNT"], &[Any, Text, Any], Returns::First, Eval::Plain(|v| Ok(Value::clone(&v[0]))));
@@ -139,6 +149,26 @@ fn pairs(own: &Value, encoded: &Value, keeps_nulls: bool) -> Value {
         ),
         _ => Value::Null,
     }
+}
+
+fn counterparts(values: Arguments<'_, '_>) -> EvalResult {
+    let Value::Array(elements) = &*values[0] else { return Ok(Value::Null) };
+    let mut known = BTreeMap::from([(&Value::Null, &Value::Null)]);
+    for pairs in &values[1..] {
+        let Value::Array(pairs) = &**pairs else { continue };
+        for pair in pairs {
+            if let Value::Struct(pair) = pair
+                && let [own, encoded] = &pair[..]
+            {
+                known.entry(own).or_insert(encoded);
+            }
+        }
+    }
+    let found: Option<_> = elements.iter().map(|own| known.get(own).copied().cloned()).collect();
+    found.map(Value::Array).ok_or_else(|| {
+        EvalError::new("too many values differ only in their nanoseconds or their text")
+            .with_remedy("convert them before they are aggregated")
+    })
 }
 
 pub(super) fn undefined(name: &str, values: Arguments<'_, '_>) -> EvalError {
