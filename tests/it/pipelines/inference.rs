@@ -523,3 +523,56 @@ async fn an_outlier_neither_retypes_its_column_nor_fails_a_query_of_text() {
     expect_rows(sql, "SELECT * FROM total;", json!([[40]])).await;
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outlier_retypes_neither_an_array_nor_an_object() {
+    if skip_unless_leat("an_outlier_retypes_neither_an_array_nor_an_object") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let mut values = vec![r#"{"tags":["a","b"],"to":{"zip":7},"in":{"items":[{"n":1}],"id":1}}"#; 20];
+    values.push(r#"{"tags":"","to":[],"in":{"items":["none"],"id":2}}"#);
+    fixture.fill("odd", &values).await;
+    let sql = &mut fixture.sql;
+    for (query, expected) in [
+        ("SELECT COUNT(*) FROM odd WHERE tags[2] = 'b'", json!([[20]])),
+        (r#"SELECT SUM("to"->zip), SUM("in"->items[1]->n), SUM("in"->id) FROM odd"#, json!([[140, 20, 22]])),
+        (r#"SELECT tags, CAST("to" AS STRING) FROM odd WHERE tags = ''"#, json!([[null, "[]"]])),
+        (r#"SELECT COUNT(*) FROM odd WHERE "in"->items[1] LIKE 'no%'"#, json!([[1]])),
+        (r#"SELECT COUNT(*) FROM odd WHERE JSON_VALUE("to", '$.zip') = '7'"#, json!([[20]])),
+        ("SELECT DISTINCT FILTER(tags, x => x > 'a') FROM odd WHERE tags LIKE '[%'", json!([[["b"]]])),
+    ] {
+        assert_eq!(run(sql, query).await.0, expected, "{query}");
+    }
+    sql.execute(r#"CREATE STREAM copied AS SELECT "to" FROM odd"#).await.expect("a pipeline");
+    let query = r#"SELECT SUM("to"->zip) FROM copied WHERE JSON_VALUE("to", '$.zip') = '7';"#;
+    expect_rows(sql, query, json!([[140]])).await;
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outlier_does_not_retype_the_column_of_a_table() {
+    if skip_unless_leat("an_outlier_does_not_retype_the_column_of_a_table") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    fixture
+        .execute(
+            "CREATE STREAM raw (k STRING KEY, v STRING) WITH (kafka_topic='stock', value_format='KAFKA', partitions=2)",
+        )
+        .await;
+    for n in 0..20 {
+        let value = if n == 7 { r#"{"n":"n/a"}"# } else { r#"{"n":2}"# };
+        fixture.produce(ProducerRecord::to("stock").key(format!("k{n}")).value(value)).await;
+    }
+    fixture.execute("CREATE TABLE stock WITH (kafka_topic='stock', value_format='JSON')").await;
+    for (query, expected) in [
+        ("SELECT SUM(n), COUNT(*) FROM stock", json!([[38, 20]])),
+        ("SELECT n FROM stock WHERE ROWKEY = 'k7'", json!([[null]])),
+        ("SELECT n + 1 FROM stock WHERE ROWKEY = 'k8'", json!([[3]])),
+        ("SELECT ROWKEY, CAST(n AS STRING) FROM stock WHERE n LIKE 'n%'", json!([["k7", "n/a"]])),
+    ] {
+        assert_eq!(run(&mut fixture.sql, query).await.0, expected, "{query}");
+    }
+    fixture.stop();
+}

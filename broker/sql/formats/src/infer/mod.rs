@@ -168,7 +168,7 @@ impl ValueProfile {
         let changed = usual.iter().filter_map(|(name, shape)| {
             let usual = match self.declared.get(name) {
                 Some(declared) => shape.are_outliers(*self.misfit_counts.get(name)?).then(|| declared.clone()),
-                None => (shape.data_type() != self.fields.get(name)?.data_type()).then(|| shape.logical_type()),
+                None => (shape.data_type() != self.fields.get(name)?.data_type()).then(|| shape.data_type().into()),
             };
             Some((name.clone(), usual?))
         });

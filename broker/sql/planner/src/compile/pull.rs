@@ -260,7 +260,7 @@ impl Pull {
             tombstones: TombstonePolicy::Delete,
             min_event_time_ms: None,
             null_on_error: table.ignore_parse_errors,
-            lenient_columns: Vec::new(),
+            lenient_columns: table.lenient_columns(),
             start: StartPosition::Earliest,
             timestamps: table.timestamps,
             bounded: true,

@@ -92,8 +92,9 @@ impl Declaration {
             |wanted: Type| declared.iter().find(|(_, data_type)| data_type.data_type().in_millis() == wanted);
         let event_time = first_of(Type::Timestamp).or_else(|| first_of(Type::Date)).filter(|_| finds_event_time);
         options.extend(event_time.map(|(name, _)| ("timestamp", name.as_str())));
-        let lenient =
-            Vec::from_iter(declared.iter().map(|(name, _)| name.as_str()).filter(|name| outliers.is_lenient(name)));
+        // A column that is too large is declared as a string.
+        let typed = declared.iter().filter(|(name, it)| sql::column_text(name, it).len() <= COLUMN_BYTES_MAX);
+        let lenient = Vec::from_iter(typed.flat_map(|(name, _)| outliers.lenient_names(name)));
         let names = lenient.join(";");
         options.extend(lenient.first().map(|_| (LENIENT_OPTION, names.as_str())));
         let notice = omitted.first().map(|(name, _)| {

@@ -1,9 +1,9 @@
 //! Sampled columns with a few values of another type. They keep the type of the rest where they can be
 //! lenient, and are otherwise strings, so that no record is lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use leat_planner::compile::{Corrections, Definition, Dialect, keeps_original_text};
+use leat_planner::compile::{Corrections, Definition, Dialect, keeps_original_text, nested_lenient_name};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{has_word, quote_identifier};
 use leat_values::expr::shorten;
@@ -14,8 +14,8 @@ use super::absent_columns::list;
 use super::sample::Schema;
 use super::usage::Usage;
 
-/// The columns with outliers, each with whether it is lenient.
-pub(super) struct Outliers(BTreeMap<String, bool>);
+/// The columns with outliers, each with its entries in the option `lenient_columns`, if it is lenient.
+pub(super) struct Outliers(BTreeMap<String, BTreeSet<String>>);
 
 impl Outliers {
     /// Gives the fields that can be lenient the type of nearly all their values.
@@ -28,14 +28,23 @@ impl Outliers {
         let can_be_lenient = Corrections::of(cx.settings).coerces_inferred_columns && source.can_be_lenient();
         let columns = schema.profile.usual_types().into_iter().filter_map(|(name, usual)| {
             let (_, own) = fields.iter_mut().find(|field| field.0 == name)?;
-            let is_lenient = can_be_lenient && !name.contains(';') && restore(own, &usual, source.dialect);
-            Some((name, is_lenient))
+            let mut entries = BTreeSet::new();
+            if can_be_lenient {
+                restore(own, &usual, source.dialect, &name, &mut |nested| {
+                    entries.insert(nested.map_or_else(|| name.clone(), nested_lenient_name));
+                });
+            }
+            Some((name, entries))
         });
         Outliers(columns.collect())
     }
 
-    pub(super) fn is_lenient(&self, name: &str) -> bool {
-        self.0.get(name) == Some(&true)
+    pub(super) fn lenient_names(&self, column: &str) -> impl Iterator<Item = &str> {
+        self.0.get(column).into_iter().flatten().map(String::as_str)
+    }
+
+    fn is_lenient(&self, column: &str) -> bool {
+        self.lenient_names(column).next().is_some()
     }
 
     /// Names those that a statement uses.
@@ -61,23 +70,37 @@ impl Outliers {
     }
 }
 
-/// Gives the scalars that outliers have made strings their usual type. Returns whether there are any.
-fn restore(own: &mut LogicalType, usual: &LogicalType, dialect: Dialect) -> bool {
+/// Gives the values that outliers have made strings their usual type. Calls `on_restored` for each, with
+/// its path unless it is a scalar.
+fn restore(
+    own: &mut LogicalType,
+    usual: &LogicalType,
+    dialect: Dialect,
+    path: &str,
+    on_restored: &mut dyn FnMut(Option<&str>),
+) {
+    let is_nested = matches!(usual, LogicalType::Array(_) | LogicalType::Map(..) | LogicalType::Struct(_));
     match (own, usual) {
+        // The option could not name it.
+        _ if path.contains(';') => {}
         (LogicalType::Array(own), LogicalType::Array(usual))
-        | (LogicalType::Map(_, own), LogicalType::Map(_, usual)) => restore(own, usual, dialect),
-        (LogicalType::Struct(own), LogicalType::Struct(usual)) => {
-            own.iter_mut().zip(usual).fold(false, |any, (own, usual)| any | restore(&mut own.1, &usual.1, dialect))
+        | (LogicalType::Map(_, own), LogicalType::Map(_, usual)) => {
+            restore(own, usual, dialect, &format!("{path}[]"), on_restored);
         }
-        (own @ LogicalType::String, _) if keeps_original_text(&usual.data_type()) => {
-            *own = match usual {
+        (LogicalType::Struct(own), LogicalType::Struct(usual)) => {
+            for ((name, own), (_, usual)) in own.iter_mut().zip(usual) {
+                restore(own, usual, dialect, &format!("{path}.{name}"), on_restored);
+            }
+        }
+        (own @ LogicalType::String, _) if is_nested || keeps_original_text(&usual.data_type()) => {
+            *own = usual.map_scalars(&|scalar| match scalar {
                 // A scalar has one coercion, so this one could not also widen.
                 LogicalType::Integer => LogicalType::BigInt,
-                _ if dialect == Dialect::Ksql => usual.data_type().in_millis().into(),
-                _ => usual.clone(),
-            };
-            true
+                _ if dialect == Dialect::Ksql => scalar.data_type().in_millis().into(),
+                _ => scalar.clone(),
+            });
+            on_restored(is_nested.then_some(path));
         }
-        _ => false,
+        _ => {}
     }
 }

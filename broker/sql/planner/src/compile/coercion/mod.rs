@@ -20,7 +20,7 @@ use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::operands::{Usage, align, align_default, implicit, resolve, resolve_expr, signed};
-pub use self::outliers::{LENIENT_OPTION, keeps_original_text};
+pub use self::outliers::{LENIENT_OPTION, keeps_original_text, nested_lenient_name};
 pub use self::sources::nanosecond_settings;
 pub(super) use self::sources::{annotate, is_coercible};
 pub(super) use self::value::{assigned, counted_time, encoded_type};
@@ -51,6 +51,9 @@ pub(super) enum Conversion {
     Signed,
     /// From a lenient column to text: that of its field if this is preferred, and otherwise that of its value.
     Original,
+    /// In place of the first scalar of an array, map or struct at this depth of a column: that has
+    /// [`Conversion::Original`] as a whole.
+    Nested(usize),
 }
 
 /// What a number counts: the unit of a temporal type, or nanoseconds.

@@ -7,6 +7,7 @@ use leat_values::value::Type;
 use sqlparser::ast::{self, BinaryOperator};
 use sqlparser::tokenizer::Location;
 
+use super::outliers::is_nested;
 use super::value::{assigned, coercion_of, convert, counting, is_number};
 use super::{Coercion, Conversion, Unit};
 use crate::compile::coerce::common_type;
@@ -104,7 +105,7 @@ impl Usage {
             Conversion::Widen => self != Usage::Selection,
             Conversion::Signed => self == Usage::Integer && rules.has_postgres_types,
             Conversion::Field { to, .. } => self == Usage::Bytes && *to == Type::Bytes,
-            Conversion::Narrow => false,
+            Conversion::Narrow | Conversion::Nested(_) => false,
         }
     }
 
@@ -221,8 +222,7 @@ pub(in crate::compile) fn resolve(
             .collect();
         let singles = converted.chunks(1).take(SINGLE_CONVERSIONS_MAX);
         // A collection is left alone if its index is enough.
-        let is_scalar = |it: &TypedExpr| !matches!(it.data_type, Type::Array(_) | Type::Map(..) | Type::Struct(_));
-        let scalars = Vec::from_iter(converted.iter().filter(|(_, it)| is_scalar(it)).cloned());
+        let scalars = Vec::from_iter(converted.iter().filter(|(_, it)| !is_nested(&it.data_type)).cloned());
         let mut choices = [&scalars[..], &converted[..]].into_iter().filter(|it| !it.is_empty()).chain(singles);
         let result = choices.find_map(|choice| {
             let mut values = preferred.clone();

@@ -1,15 +1,17 @@
 //! Lenient columns, in which a value of another type is null. They convert to their field's text, which has it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use leat_plan::{ColumnOrigin, Format};
 use leat_values::SqlState;
 use leat_values::value::Type;
 
 use super::{Coercion, Conversion};
-use crate::compile::catalog::{Definition, DefinitionColumn, SourceKind};
+use crate::compile::catalog::{Definition, DefinitionColumn};
 use crate::compile::logical::Hint;
 use crate::sql::{Error, Setting};
 
-/// The option of a stream that lists them, separated by `;`.
+/// The option that lists them, separated by `;`.
 pub const LENIENT_OPTION: &str = "lenient_columns";
 
 /// Whether a scalar of a lenient column converts to its field's text.
@@ -17,9 +19,20 @@ pub fn keeps_original_text(scalar: &Type) -> bool {
     super::value::is_number(scalar) || scalar.is_timestamp() || matches!(scalar, Type::Date | Type::Boolean)
 }
 
+/// How the [`LENIENT_OPTION`] lists an array, map or struct that converts to its text as a whole. The path
+/// is a column's name, followed by `.field` and `[]` for each level.
+pub fn nested_lenient_name(path: &str) -> String {
+    format!("{path}.*")
+}
+
 impl Coercion {
     pub(super) fn is_lenient(&self) -> bool {
-        self.is_preferred && self.conversion == Conversion::Original
+        self.is_preferred && matches!(self.conversion, Conversion::Original | Conversion::Nested(_))
+    }
+
+    /// If this stands for the coercion of a nested value at that depth: the coercion.
+    pub(in crate::compile) fn of_nested(&self, depth: usize) -> Option<Coercion> {
+        (self.conversion == Conversion::Nested(depth)).then(|| Coercion { conversion: Conversion::Original, ..*self })
     }
 }
 
@@ -40,8 +53,8 @@ impl Hint {
 impl Definition {
     /// Whether it can have the [`LENIENT_OPTION`].
     pub fn can_be_lenient(&self) -> bool {
-        self.kind == SourceKind::Stream
-            && self.value_format == Format::Json
+        self.value_format == Format::Json
+            && !self.has_change_events()
             && !self.unwrapped.value
             && self.connector.is_none()
     }
@@ -49,10 +62,17 @@ impl Definition {
     /// Applies the [`LENIENT_OPTION`].
     pub(in crate::compile) fn make_lenient(&mut self, option: &Setting) -> Result<(), Error> {
         if !self.can_be_lenient() {
-            return Err(Error::at(option.at, format!("'{LENIENT_OPTION}' needs a stream of JSON objects")));
+            return Err(Error::at(option.at, format!("'{LENIENT_OPTION}' needs values that are JSON objects")));
         }
-        for name in option.value.split(';') {
-            let exact = self.columns.iter().position(|it| it.name == name);
+        let names = BTreeSet::from_iter(option.value.split(';'));
+        let mut nested = BTreeMap::new();
+        for (index, column) in self.columns.iter().enumerate() {
+            coercions(&column.data_type, &column.name, 0, &mut |name| {
+                names.get(name).inspect(|name| _ = nested.insert(**name, index)).is_some()
+            });
+        }
+        for &name in &names {
+            let exact = self.columns.iter().position(|it| it.name == name).or(nested.get(name).copied());
             let index = exact.or_else(|| self.columns.iter().position(|it| it.name.eq_ignore_ascii_case(name)));
             let column = index.map(|index| &mut self.columns[index]);
             let Some(column) = column.filter(|it| it.computed.is_none() && matches!(it.origin, ColumnOrigin::Value(_)))
@@ -60,7 +80,7 @@ impl Definition {
                 let message = format!("the value has no column '{name}'");
                 return Err(Error::of(SqlState::UNDEFINED_COLUMN, option.value_location, message));
             };
-            column.coercions = coercions(&column.data_type);
+            column.coercions = coercions(&column.data_type, &column.name, 0, &mut |name| names.contains(name));
         }
         Ok(())
     }
@@ -72,10 +92,30 @@ impl Definition {
 }
 
 /// An entry for each scalar.
-fn coercions(data_type: &Type) -> Vec<Option<Coercion>> {
+fn coercions(
+    data_type: &Type,
+    path: &str,
+    depth: usize,
+    is_listed: &mut dyn FnMut(&str) -> bool,
+) -> Vec<Option<Coercion>> {
+    let lenient = Coercion::preferred(Conversion::Original);
     match data_type {
-        Type::Array(item) | Type::Map(_, item) => coercions(item),
-        Type::Struct(fields) => fields.iter().flat_map(|field| coercions(&field.1)).collect(),
-        scalar => vec![keeps_original_text(scalar).then(|| Coercion::preferred(Conversion::Original))],
+        _ if is_nested(data_type) && is_listed(&nested_lenient_name(path)) => of_nested(data_type, &lenient, depth),
+        Type::Array(item) | Type::Map(_, item) => coercions(item, &format!("{path}[]"), depth + 1, is_listed),
+        Type::Struct(fields) => fields
+            .iter()
+            .flat_map(|(name, it)| coercions(it, &format!("{path}.{name}"), depth + 1, is_listed))
+            .collect(),
+        scalar => vec![keeps_original_text(scalar).then_some(lenient)],
     }
+}
+
+pub(super) fn is_nested(data_type: &Type) -> bool {
+    matches!(data_type, Type::Array(_) | Type::Map(..) | Type::Struct(_))
+}
+
+/// The entries for the scalars of a nested value that has a coercion as a whole.
+pub(super) fn of_nested(data_type: &Type, coercion: &Coercion, depth: usize) -> Vec<Option<Coercion>> {
+    let mut first = Some(Coercion { conversion: Conversion::Nested(depth), ..*coercion });
+    coercions(data_type, "", depth, &mut |_| false).into_iter().map(|_| first.take()).collect()
 }

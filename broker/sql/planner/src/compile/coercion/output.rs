@@ -5,6 +5,7 @@ use leat_plan::Field;
 use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 
+use super::outliers::{is_nested, of_nested};
 use super::value::{Scalar, coercion_of, convert, is_empty_record};
 use super::{Coercion, Conversion};
 use crate::compile::catalog::Definition;
@@ -104,12 +105,17 @@ pub(in crate::compile) fn shown_type(field: &Field, hint: &Hint) -> Option<Type>
     Some(convert(&value, hint, None, &|it| it.coercion.conversion == Conversion::Signed)?.data_type)
 }
 
-/// The coercions that the readers of an output's column inherit.
-pub(in crate::compile) fn inherited(hint: &Hint, data_type: &Type) -> Vec<Option<Coercion>> {
+/// The coercions that the readers of an output inherit, for a value at this depth of a column.
+pub(in crate::compile) fn inherited(hint: &Hint, data_type: &Type, depth: usize) -> Vec<Option<Coercion>> {
     match data_type {
-        Type::Array(item) | Type::Map(_, item) => inherited(&hint.element(), item),
+        _ if let Some(coercion) = hint.coercion().filter(|it| it.conversion == Conversion::Original)
+            && is_nested(data_type) =>
+        {
+            of_nested(data_type, &coercion.weakened(), depth)
+        }
+        Type::Array(item) | Type::Map(_, item) => inherited(&hint.element(), item, depth + 1),
         Type::Struct(fields) => {
-            fields.iter().enumerate().flat_map(|(index, it)| inherited(&hint.field(index), &it.1)).collect()
+            fields.iter().enumerate().flat_map(|(index, it)| inherited(&hint.field(index), &it.1, depth + 1)).collect()
         }
         scalar => {
             let coercion = coercion_of(hint, scalar).map(|(it, _)| it.weakened());

@@ -1,11 +1,12 @@
 //! Builds the expressions that apply coercions, to scalars and within arrays, maps and structs.
 
 use leat_values::decimal::DIGITS_MAX;
-use leat_values::expr::function::{ENCODED_FIELD, TIME_COUNT};
-use leat_values::expr::{CastRules, Expr, Lambda, LambdaOp, NumericType, Operator};
+use leat_values::expr::function::{ENCODED_FIELD, TIME_COUNT, with_id};
+use leat_values::expr::{CallContext, CastRules, Expr, Lambda, LambdaOp, NumericType, Operator};
 use leat_values::logical::LogicalType;
 use leat_values::value::{Type, Value};
 
+use super::outliers::{is_nested, keeps_original_text};
 use super::{Coercion, Conversion, Unit};
 use crate::compile::catalog::DefinitionColumn;
 use crate::compile::coerce::{common_type, precision_and_scale};
@@ -60,7 +61,7 @@ pub(super) fn coercion_of(hint: &Hint, data_type: &Type) -> Option<(Coercion, Ty
         (Conversion::Time(Unit { time: Type::Date, .. }), Type::Double) => Type::Timestamp,
         (Conversion::Time(unit), _) if is_number(data_type) => unit.time.clone(),
         (Conversion::Field { from, to }, _) if from == data_type => to.clone(),
-        (Conversion::Original, _) if super::keeps_original_text(data_type) => Type::String,
+        (Conversion::Original, _) if keeps_original_text(data_type) || is_nested(data_type) => Type::String,
         (Conversion::Text, Type::Bytes) => Type::String,
         (Conversion::Widen, Type::Integer) => Type::BigInt,
         (Conversion::Widen | Conversion::Narrow, Type::BigInt) => {
@@ -103,14 +104,15 @@ pub(super) fn convert(
     target: Option<&Type>,
     applies: &dyn Fn(&Scalar<'_>) -> bool,
 ) -> Option<TypedExpr> {
+    let converts_whole = hint.coercion().is_some_and(|it| it.conversion == Conversion::Original);
     match &value.data_type {
-        Type::Array(item) | Type::Map(_, item) => {
+        Type::Array(item) | Type::Map(_, item) if !converts_whole => {
             let target = if let Some(Type::Array(it) | Type::Map(_, it)) = target { Some(&**it) } else { None };
             let parameter = Expr::Column(usize::from(matches!(value.data_type, Type::Map(..))));
             let body = convert(&TypedExpr::new(parameter, Type::clone(item)), &hint.element(), target, applies)?;
             Some(transformed(value, body))
         }
-        Type::Struct(fields) => convert_fields(&value.expr, fields, hint, target, applies),
+        Type::Struct(fields) if !converts_whole => convert_fields(&value.expr, fields, hint, target, applies),
         from => {
             let (coercion, to) = coercion_of(hint, from)?;
             let is_selected = applies(&Scalar { hint, coercion: &coercion, from, to: &to, target });
@@ -198,10 +200,18 @@ fn convert_scalar(value: &TypedExpr, coercion: &Coercion, to: &Type) -> Expr {
         Conversion::Field { .. } => encoded(value, to, NULL),
         Conversion::Text => conform(own, LogicalType::String),
         Conversion::Original => {
-            let text = if from.is_timestamp() { time::iso_text(value) } else { cast(own, from, to) };
+            let text = match with_id("All TO_JSON_STRING(Any)").filter(|_| is_nested(from)) {
+                Some(to_json) => {
+                    let json =
+                        Expr::Call(to_json, vec![own.clone()], Some(CallContext::Types(vec![from.clone()]).into()));
+                    Expr::Case(vec![(Expr::IsNull(own.into()), NULL)], json.into())
+                }
+                None if from.is_timestamp() => time::iso_text(value),
+                None => cast(own, from, to),
+            };
             if coercion.is_lenient() { encoded(value, to, text) } else { text }
         }
-        Conversion::Widen => own,
+        Conversion::Widen | Conversion::Nested(_) => own,
         Conversion::Narrow | Conversion::Signed => cast(own, from, to),
     }
 }

@@ -19,7 +19,7 @@ pub(in crate::compile) enum Hint {
     /// A number that is computed from a decimal.
     Decimal,
     Scalar(LogicalType),
-    /// A scalar that also converts implicitly to another type.
+    /// A value that also converts implicitly to another type.
     Coercible(Box<Hint>, Coercion),
     Array(Box<Hint>),
     Map(Box<Hint>, Box<Hint>),
@@ -28,28 +28,30 @@ pub(in crate::compile) enum Hint {
 
 impl From<&LogicalType> for Hint {
     fn from(logical_type: &LogicalType) -> Hint {
-        Hint::new(logical_type, &mut std::iter::empty())
+        Hint::new(logical_type, &mut [].iter(), 0)
     }
 }
 
 impl Hint {
     pub(in crate::compile) fn of_column(column: &DefinitionColumn) -> Hint {
-        Hint::new(&column.exact_type(), &mut column.coercions.iter().cloned())
+        Hint::new(&column.exact_type(), &mut column.coercions.iter(), 0)
     }
 
-    fn new(logical_type: &LogicalType, coercions: &mut dyn Iterator<Item = Option<Coercion>>) -> Hint {
+    fn new(logical_type: &LogicalType, coercions: &mut std::slice::Iter<'_, Option<Coercion>>, depth: usize) -> Hint {
+        let whole = coercions.as_slice().first().and_then(|first| first.as_ref()?.of_nested(depth));
+        let mut part = |logical_type: &LogicalType| Hint::new(logical_type, coercions, depth + 1);
         let scalar = match logical_type {
-            LogicalType::Array(item) => return Hint::new(item, coercions).array(),
+            LogicalType::Array(item) => return part(item).array().with(whole),
             LogicalType::Map(key, value) => {
-                return Hint::Map(Hint::from(&**key).into(), Hint::new(value, coercions).into());
+                return Hint::Map(Hint::from(&**key).into(), part(value).into()).with(whole);
             }
             LogicalType::Struct(fields) => {
-                return Hint::Struct(fields.iter().map(|(_, field)| Hint::new(field, coercions)).collect());
+                return Hint::Struct(fields.iter().map(|it| part(&it.1)).collect()).with(whole);
             }
             LogicalType::Null => Hint::Null,
             scalar => Hint::Scalar(scalar.clone()),
         };
-        scalar.with(coercions.next().flatten())
+        scalar.with(coercions.next().cloned().flatten().filter(|it| !matches!(it.conversion, Conversion::Nested(_))))
     }
 
     /// The logical type of a value with this hint.
@@ -107,11 +109,15 @@ impl Hint {
 
     /// For the elements of an array, or the values of a map.
     pub(in crate::compile) fn element(&self) -> Hint {
-        if let Hint::Array(item) | Hint::Map(_, item) = self { Hint::clone(item) } else { Hint::Plain }
+        if let Hint::Array(item) | Hint::Map(_, item) = self.own() { Hint::clone(item) } else { Hint::Plain }
     }
 
     pub(in crate::compile) fn field(&self, index: usize) -> Hint {
-        if let Hint::Struct(fields) = self { fields.get(index).cloned().unwrap_or(Hint::Plain) } else { Hint::Plain }
+        if let Hint::Struct(fields) = self.own() {
+            fields.get(index).cloned().unwrap_or(Hint::Plain)
+        } else {
+            Hint::Plain
+        }
     }
 
     /// For a value that is either of two.

@@ -119,7 +119,7 @@ impl Lineage {
             Expr::Map(entries) => Hint::Map(Hint::Plain.into(), self.any_of(entries.iter().skip(1).step_by(2)).into()),
             Expr::Struct(values) => Hint::Struct(values.iter().map(|value| self.expr(value)).collect()),
             Expr::Lambda(lambda) => match &lambda.op {
-                LambdaOp::Filter(_) => self.expr(&lambda.collection),
+                LambdaOp::Filter(_) => self.expr(&lambda.collection).own().clone(),
                 LambdaOp::Transform(body) => Lineage(vec![self.expr(&lambda.collection).element()]).expr(body).array(),
                 _ => Hint::Plain,
             },

@@ -30,7 +30,7 @@ impl Definition {
             for (column, field) in self.columns.iter_mut().zip(key.iter().chain(value)) {
                 column.logical_type = lineage.type_of(field);
                 let coercions =
-                    crate::compile::coercion::output::inherited(&lineage.expr(&field.expr), &field.data_type);
+                    crate::compile::coercion::output::inherited(&lineage.expr(&field.expr), &field.data_type, 0);
                 if coercions.iter().any(Option::is_some) {
                     column.coercions = coercions;
                 }
