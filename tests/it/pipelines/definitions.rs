@@ -68,3 +68,29 @@ async fn only_a_common_table_that_is_read_protects_its_source() {
     assert!(error.contains("shown reads kept"), "{error}");
     fixture.broker.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pipeline_writes_the_columns_of_its_definition_although_its_source_changes_meanwhile() {
+    if skip_unless_leat("a_pipeline_writes_the_columns_of_its_definition_although_its_source_changes_meanwhile") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    for round in 0..8 {
+        fixture
+            .execute(&format!(
+                "CREATE STREAM s{round} (a INT) WITH (kafka_topic='s{round}', value_format='JSON', partitions=1)"
+            ))
+            .await;
+        let (create, alter) = (
+            format!("CREATE STREAM o{round} AS SELECT * FROM s{round}"),
+            format!("ALTER STREAM s{round} ADD COLUMN b INT"),
+        );
+        let (mut first, mut second) = (fixture.sql.clone(), fixture.sql.clone());
+        let (created, altered) = tokio::join!(first.execute(&create), second.execute(&alter));
+        created.and(altered).expect("both statements");
+        fixture.execute(&format!("INSERT INTO s{round} VALUES (1, 2)")).await;
+        let columns = Fixture::rows_of(&mut fixture.sql, &format!("DESCRIBE o{round}")).await.len();
+        expect_rows(&fixture.sql, &format!("SELECT * FROM o{round}"), json!([Vec::from_iter(1..=columns)])).await;
+    }
+    fixture.stop();
+}

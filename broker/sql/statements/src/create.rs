@@ -3,7 +3,7 @@
 use leat_admin::Caller;
 use leat_config::topic::TopicConfig;
 use leat_metadata::record::StatementStored;
-use leat_metadata::{ErrorKind, Kind};
+use leat_metadata::{ErrorKind, Kind, RESOLUTIONS_LEVEL};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::{Action, Definition};
@@ -236,6 +236,10 @@ pub(super) async fn run(
     create_as: CreateAs,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
+    // A source can be replaced before the commit, and the definition must still be that of the plan.
+    let resolution = (pipelines.server.image().level() >= RESOLUTIONS_LEVEL && create_as.upstream_join.is_none())
+        .then(|| catalog.encode_resolution((stored.text, stored.settings), &create_as.plan, &create_as.definition));
+    let stored = &StoredStatement { resolution: &resolution.flatten().unwrap_or_default(), ..stored.clone() };
     if let Some(old) = create_as.continued_pipeline(catalog) {
         control::require_recoverable(&pipelines.server, old)?;
         replace::pipeline(pipelines, stored, catalog, old, &create_as, out).await?;

@@ -25,7 +25,7 @@ pub(super) struct StoredStatement<'a> {
     pub(super) start_savepoint: Option<Arc<Savepoint>>,
     pub(super) flush_rows: u64,
     pub(super) owner: Option<&'a acl::Caller>,
-    /// Is set only if it was compiled over sources that are not stored yet.
+    /// If it is empty, it is compiled from the text when the statement is committed.
     pub(super) resolution: &'a [u8],
 }
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use leat_metadata::Statement;
+use leat_config::Overrides;
+use leat_metadata::{RESOLUTION_BYTES_MAX, Statement};
 use leat_plan::PhysicalPlan;
-use leat_planner::compile::{self, Aliases, types_of};
+use leat_planner::compile::{self, Aliases, Definition, Resolution, types_of};
 use leat_planner::sql::{self, Identifier};
 
 use super::{Catalog, CatalogEntry};
@@ -12,8 +13,12 @@ use crate::stored;
 
 /// The names that a stored statement reads or inserts into, with its aliases resolved.
 pub fn source_names(statement: &Statement) -> Vec<Identifier> {
-    let parsed = sql::parse_with(&statement.text, &types_of(&statement.settings)).unwrap_or_default();
-    let aliases = Aliases::from_settings(&statement.settings);
+    names_in(&statement.text, &statement.settings)
+}
+
+fn names_in(text: &str, settings: &Overrides) -> Vec<Identifier> {
+    let parsed = sql::parse_with(text, &types_of(settings)).unwrap_or_default();
+    let aliases = Aliases::from_settings(settings);
     let resolve = |name: &Identifier| match aliases.resolve(name) {
         Some(text) => Identifier { text, quoted: true, ..name.clone() },
         None => name.clone(),
@@ -23,7 +28,7 @@ pub fn source_names(statement: &Statement) -> Vec<Identifier> {
 
 /// The statements that the text or the plan of a statement names. The text need not compile.
 pub(super) fn resolve(
-    statement: &Statement,
+    (own_name, text, settings): (&str, &str, &Overrides),
     plan: Option<&PhysicalPlan>,
     definitions: &compile::Catalog,
 ) -> BTreeSet<String> {
@@ -33,11 +38,25 @@ pub(super) fn resolve(
         None => name.text,
     };
     let planned = plan.into_iter().flat_map(|plan| plan.sources().map(|it| &it.name).chain([&plan.output().name]));
-    let names = source_names(statement).into_iter().map(exact_name).chain(planned.cloned());
-    names.filter(|name| *name != statement.name).collect()
+    let names = names_in(text, settings).into_iter().map(exact_name).chain(planned.cloned());
+    names.filter(|name| name != own_name).collect()
 }
 
 impl Catalog {
+    /// The value for [`Statement::resolution`] of a pipeline that was compiled with this catalog; `None` if it
+    /// has to stay text.
+    pub fn encode_resolution(
+        &self,
+        (text, settings): (&str, &Overrides),
+        plan: &PhysicalPlan,
+        definition: &Definition,
+    ) -> Option<Vec<u8>> {
+        plan.graph()?;
+        let dependencies = resolve((&definition.name, text, settings), Some(plan), &self.definitions);
+        let resolution = Resolution { definition: Some(definition.clone()), dependencies, ..Resolution::default() };
+        resolution.encode().filter(|bytes| bytes.len() <= RESOLUTION_BYTES_MAX)
+    }
+
     /// The usable statements that need a stream, table or view, hidden or not: those that read it or
     /// insert into it, and those that need these.
     pub fn dependents(&self, target: &Statement) -> Vec<&CatalogEntry> {

@@ -119,7 +119,11 @@ impl CatalogEntry {
         };
         let is_deferred = compiled.is_err() && compile::Corrections::of(&statement.settings).uses_binder;
         let CompiledText { definition, precise, types, function, .. } = compiled.unwrap_or_default();
-        let dependencies = dependencies::resolve(&statement, plan.iter().flatten().next(), definitions);
+        let dependencies = dependencies::resolve(
+            (&statement.name, &statement.text, &statement.settings),
+            plan.iter().flatten().next(),
+            definitions,
+        );
         let mut entry = CatalogEntry::new(statement, plan, Resolution { definition, precise, types, dependencies });
         // A stored graph runs even if its text no longer compiles. But dropping the target of an
         // `INSERT INTO` stops it, as it stops a pipeline that is compiled from its text.
