@@ -32,7 +32,8 @@ impl Server {
     }
 
     async fn save_clock_lag(&self) {
-        let lag = self.env.clock_lag.clone().filter(|lag| lag.has_changed());
+        let now = self.peers.now();
+        let lag = self.env.clock_lag.clone().filter(|lag| lag.check((now.uncertainty_ms == 0).then_some(now.wall_ms)));
         let Some(lag) = lag.filter(|_| self.image().level() >= CLOCK_LAG_LEVEL) else { return };
         let (env, directory, (reply, saved)) = (self.env.clone(), self.directory.clone(), oneshot::channel());
         self.pool.spawn(move || drop(reply.send(lag.save(&env, &directory))));
