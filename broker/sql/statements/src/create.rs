@@ -85,14 +85,23 @@ impl NewPipeline {
     }
 
     /// Creates the topics and stores the statement. Returns a notice if a table's topic has rows.
-    pub(super) async fn start(&self, pipelines: &Pipelines, caller: &Caller) -> Result<Option<Notice>, Failure> {
+    pub(super) async fn start(
+        &self,
+        pipelines: &Pipelines,
+        caller: &Caller,
+        compiled_with: Option<&Catalog>,
+    ) -> Result<Option<Notice>, Failure> {
         let server = &pipelines.server;
         let notice = placement::prepare_topic(pipelines, &self.create_as).await?;
         let CreateAs { plan, definition, upstream_join, .. } = &self.create_as;
         let inherited_retention_ms = || inherited_retention_ms(server, &self.create_as.first_plan().source().topic);
         let retention_ms = definition.retention_ms.or_else(inherited_retention_ms);
-        let options =
-            TopicOptions { replicas: definition.replicas, retention_ms, side_output_prefix: &plan.output().topic };
+        let options = TopicOptions {
+            replicas: definition.replicas,
+            retention_ms,
+            side_output_prefix: &plan.output().topic,
+            compiled_with,
+        };
         let join = self.join_record.clone().zip(upstream_join.as_ref());
         let statements = join.into_iter().chain([(self.record.clone(), plan)]).collect();
         pipeline_topics::create_and_store(pipelines, caller, statements, options).await?;
@@ -181,7 +190,7 @@ impl NewPipeline {
                 ),
             ));
         }
-        match self.start(pipelines, out.caller()).await? {
+        match self.start(pipelines, out.caller(), Some(catalog)).await? {
             Some(_) if is_cleared => {
                 out.add_outcome(format!("Topic {topic} already has rows of the replaced pipeline. They are deleted."))
             }
@@ -268,7 +277,8 @@ pub(super) async fn insert(
     let (record, notices) = check(server, catalog, stored, &name, &mut plan, &output).await?;
     out.send_notices(notices).await?;
     let retention_ms = inherited_retention_ms(server, &source);
-    let options = TopicOptions { replicas: None, retention_ms, side_output_prefix: &output };
+    let options =
+        TopicOptions { replicas: None, retention_ms, side_output_prefix: &output, compiled_with: Some(catalog) };
     pipeline_topics::create_and_store(pipelines, out.caller(), vec![(record, &plan)], options).await?;
     savepoint::wait_until_restored(server, &name).await;
     progress::report_unknown_start(pipelines, &name, out).await?;

@@ -1,7 +1,7 @@
 //! Takes the statements of a script from their syntax to their results. [`Executor::run`] has the steps.
 //!
 //! A statement is compiled again only when a step has changed what it is compiled from: its sources
-//! have been stored, or its schemas have got ids.
+//! have been stored or replaced, or its schemas have got ids.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,8 +11,9 @@ use leat_admin::authentication::Session;
 use leat_config::Overrides;
 use leat_metadata::VIEW_SETTING;
 use leat_planner::compile::{self, Action, SchemaNeed};
-use leat_planner::sql::{self, Show, Statement};
+use leat_planner::sql::{self, Show, Statement, StatementKind};
 use leat_sql_runtime::{Catalog, Pipelines};
+use leat_values::SqlState;
 
 use super::action::execute;
 use super::prepare::{PreparedStatement, prepare};
@@ -23,6 +24,8 @@ use super::{
     dialects, infer, ownership, read_only, reader_schemas, readers, rules, running_queries, schemas, script_memory,
     settings, shadowing, topics, views, warnings,
 };
+
+const ATTEMPTS_MAX: u32 = 3;
 
 /// `plan` is that of the first statement, if it is already compiled.
 pub(super) async fn execute_statements(
@@ -46,9 +49,23 @@ pub(super) async fn execute_statements(
     for (index, statement) in parsed.iter().enumerate() {
         out.meter.wait_for_time().await;
         executor.check_statement_set(parsed, index, &refusals).await?;
-        executor.run(statement, plan.take(), refusals.get(&index)).await?;
+        let mut attempts = 1;
+        while let Err(error) = executor.run(statement, plan.take(), refusals.get(&index)).await {
+            match &error {
+                ScriptError::Failed(failure) if has_lost_race(statement, failure) && attempts < ATTEMPTS_MAX => {
+                    attempts += 1
+                }
+                _ => return Err(error),
+            }
+        }
     }
     Ok(())
+}
+
+/// Whether a source was replaced while a pipeline was being created.
+fn has_lost_race(statement: &Statement, failure: &Failure) -> bool {
+    matches!(statement.kind, StatementKind::CreateAs(_) | StatementKind::InsertSelect { .. })
+        && failure.sql_state() == SqlState::SERIALIZATION_FAILURE
 }
 
 struct Executor<'a> {
@@ -278,13 +295,13 @@ impl Executor<'_> {
         let owner_notice = authorization::owner_notice(catalog, &action, stored.owner);
         let upstream = Upstream::of(pipelines, catalog, &action, stored.settings, until_end);
         let execution = match (&statement.kind, action) {
-            (sql::StatementKind::Define(define), Action::Define { definition, already_exists: false, replaces })
+            (StatementKind::Define(define), Action::Define { definition, already_exists: false, replaces })
                 if definition.connector.is_some() =>
             {
                 boxed(connectors::create_table(pipelines, &stored, define, definition, replaces, out))
             }
             (
-                sql::StatementKind::Drop { delete_topic: false, .. },
+                StatementKind::Drop { delete_topic: false, .. },
                 Action::Drop { name, is_missing: false, delete_topic: true, .. },
             ) => boxed(crate::drop::with_own_topic(pipelines, catalog, name, out)),
             (_, action) => boxed(execute(pipelines, &self.authorizer, catalog, &stored, action, until_end, out)),
