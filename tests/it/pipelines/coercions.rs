@@ -75,6 +75,9 @@ async fn a_json_schema_time_is_its_written_text_where_text_is_needed() {
         let query = format!("SELECT LAG(seen, 1, {default}) OVER (ORDER BY seen) FROM visits");
         expect_rows(&fixture.sql, &query, json!([[expected]])).await;
     }
+    let query = "SELECT SUBSTRING(COALESCE(seen, '2020-01-01T00:00:00Z'), 1, 13), \
+        SUBSTRING(CASE WHEN seen IS NULL THEN seen ELSE TIMESTAMP '2020-01-02 03:00:00' END, 1, 13) FROM visits";
+    expect_rows(&fixture.sql, query, json!([["2024-03-01T00", "2020-01-02T03"]])).await;
     let copy = "CREATE STREAM copied AS SELECT seen, SUBSTRING(seen, 1) AS written FROM visits";
     assert!(warns(&fixture, copy, "writes 'seen' with the inferred type").await);
     expect_rows(&fixture.sql, "SELECT written FROM copied", json!([["2024-03-01T00:30:00+02:00"]])).await;
@@ -127,6 +130,15 @@ async fn a_conversion_is_exact_or_warns() {
         (select("ARRAY_EXCEPT(ARRAY[a, b], ARRAY[a])[1] % 1000"), json!(6)),
         (select("ARRAY_REMOVE(ARRAY[a], TIMESTAMP '2020-01-01 00:00:00')[1] % 1000"), json!(7)),
         (select("MAP_ENTRIES(MAP('k' := a))[1]->value % 1000"), json!(7)),
+        (select("CAST(a + (b - a) AS BIGINT)"), json!(3_006)),
+        (select(&format!("{}ARRAY[a]{}[1] % 1000", "ARRAY_APPEND(".repeat(30), ", b)".repeat(30))), json!(7)),
+        (
+            "WITH RECURSIVE w(n, x, y) AS (SELECT 1, a, b FROM spans UNION ALL \
+             SELECT n + 1, x, y + INTERVAL '90000' DAY FROM w WHERE n < 3) SELECT x % 1000 FROM w WHERE n = 3"
+                .to_owned(),
+            json!(7),
+        ),
+        (select("CAST(ARRAY[a] AS ARRAY<BIGINT>)"), json!([1_007])),
         (select("COLLECT_SET(a)[1] % 1000"), json!(7)),
         (select("TOPKDISTINCT(b, 2)[1] % 1000"), json!(6)),
         (select("ARRAY_AGG(DISTINCT a ORDER BY a)[1] % 1000"), json!(7)),
@@ -139,6 +151,21 @@ async fn a_conversion_is_exact_or_warns() {
     ] {
         expect_rows(&fixture.sql, &query, json!([[expected]])).await;
         assert!(!warns(&fixture, &query, LOST).await, "{query}");
+    }
+    assert!(!warns(&fixture, &select("CAST(a AS BIGINT), YEAR(a)"), "more digits").await);
+    assert!(warns(&fixture, &select("a"), "more digits").await);
+    // 1,007, 1,003 and 1.
+    let item = json!({"type": "array", "items": nanos});
+    let schema = json!({"type": "record", "name": "Times", "fields": [{"name": "ts", "type": item}]});
+    publish(&mut fixture, "near", ("AVRO", &schema.to_string()), &[6, 0xde, 0x0f, 0xd6, 0x0f, 2, 0]).await;
+    for (times, source, expected) in [
+        ("ARRAY_APPEND(ARRAY[ts[1]], ts[2])", "near", json!([7, 3])),
+        ("ARRAY_REMOVE(ts, ts[3])", "near", json!([7, 3])),
+        ("ARRAY_DISTINCT(ts)", "near", json!([7, 1])),
+        ("TOPKDISTINCT(t, 2)", "(SELECT EXPLODE(ts) AS t FROM near) AS u", json!([7, 1])),
+    ] {
+        let query = format!("SELECT TRANSFORM({times}, x => x % 1000) FROM {source}");
+        expect_rows(&fixture.sql, &query, json!([[expected]])).await;
     }
     fixture.execute("CREATE STREAM copied WITH (value_format='JSON') AS SELECT a FROM spans").await;
     assert!(warns(&fixture, "SELECT a % 1000 FROM copied", LOST).await);

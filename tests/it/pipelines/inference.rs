@@ -525,6 +525,36 @@ async fn an_outlier_neither_retypes_its_column_nor_fails_a_query_of_text() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_column_with_outliers_is_text_wherever_that_is_needed() {
+    if skip_unless_leat("a_column_with_outliers_is_text_wherever_that_is_needed") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let mut values = vec![r#"{"id":0,"n":2,"f":0.5,"g":"b","e":[1]}"#; 20];
+    values.extend([r#"{"id":1,"n":"n/a","g":"n/a","e":[2,"x"]}"#, r#"{"id":2}"#]);
+    fixture.fill("odd", &values).await;
+    let groups = "SELECT CAST(n AS STRING) AS t, COUNT(*) FROM odd WHERE id <= $ GROUP BY n ORDER BY 2";
+    for (query, expected) in [
+        (&*groups.replace('$', "1"), json!([["n/a", 1], ["2", 20]])),
+        // The outlier does not speak for the null in its group.
+        (&groups.replace('$', "2"), json!([[null, 2], ["2", 20]])),
+        ("SELECT UPPER(COALESCE(n, '0')), UPPER(COALESCE(n, f)) FROM odd WHERE id = 2", json!([["0", null]])),
+        (
+            "SELECT UPPER(CASE WHEN id = 1 THEN n ELSE '0' END) FROM odd WHERE id > 0 ORDER BY id",
+            json!([["N/A"], ["0"]]),
+        ),
+        ("SELECT id FROM odd WHERE n IN (SELECT g FROM odd)", json!([[1]])),
+        ("SELECT id FROM odd WHERE n = (SELECT 'n/a')", json!([[1]])),
+        ("SELECT n FROM odd WHERE id = 1 UNION ALL SELECT 'z' ORDER BY 1", json!([["n/a"], ["z"]])),
+        ("SELECT CAST(e AS ARRAY<STRING>), ARRAY_JOIN(e, ',') FROM odd WHERE id = 1", json!([[["2", "x"], "2,x"]])),
+        ("SELECT STRING_AGG(n, ',') FROM odd WHERE id = 1", json!([["n/a"]])),
+    ] {
+        assert_eq!(run(&mut fixture.sql, query).await.0, expected, "{query}");
+    }
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_outlier_retypes_neither_an_array_nor_an_object() {
     if skip_unless_leat("an_outlier_retypes_neither_an_array_nor_an_object") {
         return;
@@ -540,6 +570,11 @@ async fn an_outlier_retypes_neither_an_array_nor_an_object() {
         (r#"SELECT tags, CAST("to" AS STRING) FROM odd WHERE tags = ''"#, json!([[null, "[]"]])),
         (r#"SELECT COUNT(*) FROM odd WHERE "in"->items[1] LIKE 'no%'"#, json!([[1]])),
         (r#"SELECT COUNT(*) FROM odd WHERE JSON_VALUE("to", '$.zip') = '7'"#, json!([[20]])),
+        (r#"SELECT COUNT(*) FROM odd WHERE "to"->zip LIKE '7%'"#, json!([[20]])),
+        (
+            "SET 'dialect' = 'postgresql'; SELECT tags || tags FROM odd LIMIT 1; RESET 'dialect'",
+            json!([[["a", "b", "a", "b"]]]),
+        ),
         ("SELECT DISTINCT FILTER(tags, x => x > 'a') FROM odd WHERE tags LIKE '[%'", json!([[["b"]]])),
     ] {
         assert_eq!(run(sql, query).await.0, expected, "{query}");

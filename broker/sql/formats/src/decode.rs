@@ -106,6 +106,8 @@ impl Decoder {
     /// # Errors
     /// A format cannot represent these columns.
     pub fn with_warnings(source: &Source, schemas: &Schemas, warnings: &Warnings) -> Result<Decoder, PlanError> {
+        let encoded = source.columns.iter().filter(|column| matches!(column.origin, ColumnOrigin::Encoded(_)));
+        let warnings = &warnings.with_exact_columns(encoded.map(|column| column.name.clone()).collect());
         let mut key =
             KeyOrValueDecoder::new("key", source.key_format, source.unwrapped.key, source.case_insensitive_fields);
         let mut value = KeyOrValueDecoder::new(

@@ -24,6 +24,8 @@ pub struct Warnings {
     /// The number of the record that is being decoded.
     record: Arc<AtomicU64>,
     counters: Arc<Mutex<Vec<WarningCounter>>>,
+    /// The columns whose dropped digits are not counted.
+    exact_columns: Arc<[String]>,
 }
 
 /// Counts one kind of warning for one name. Clones share the count.
@@ -43,6 +45,11 @@ impl Warnings {
     /// The counter for a column (`a.b` for a field), or for whatever else the kind names. Nothing
     /// is reported while it is zero.
     pub fn counter(&self, kind: WarningKind, name: &str) -> WarningCounter {
+        let is_within =
+            |column: &String| name.strip_prefix(column).is_some_and(|it| it.is_empty() || it.starts_with('.'));
+        if kind == WarningKind::DroppedDigits && self.exact_columns.iter().any(is_within) {
+            return Warnings::default().counter(kind, name);
+        }
         let name = name.char_indices().nth(NAME_CHARS_MAX).map_or(name, |(end, _)| &name[..end]);
         let mut counters = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
         let find = |name: &str| counters.binary_search_by(|it| (it.0.kind, it.0.name.as_str()).cmp(&(kind, name)));
@@ -58,6 +65,11 @@ impl Warnings {
             index
         });
         counters[index].clone()
+    }
+
+    /// The same counters, for a decoder that also reads these columns with all their digits.
+    pub(crate) fn with_exact_columns(&self, exact_columns: Arc<[String]>) -> Warnings {
+        Warnings { exact_columns, ..self.clone() }
     }
 
     /// Starts the next record for [`WarningCounter::raise`].

@@ -129,7 +129,16 @@ pub(super) fn convert_literals(
             &ConstantResolver(rules, context),
             span.start,
         )?;
-        let literal = postgresql::cast(literal, &to.into(), false, rules, span.start, context)?;
+        let has_text = |(operand, _): &(Relation, Location)| {
+            let value = operand.scope.declared_columns().nth(column).map(|(_, (_, value))| value);
+            value
+                .and_then(|it| coercion::implicit(it, &RowResolver(&operand.scope)))
+                .is_some_and(|it| it.data_type == Type::String)
+        };
+        let literal = match postgresql::cast(literal, &to.into(), false, rules, span.start, context) {
+            Err(_) if operands.iter().any(has_text) => continue,
+            literal => literal?,
+        };
         operands[index].0.scope.for_each_value(&mut |name, value| {
             if name == field.name && value.expr == field.expr {
                 value.clone_from(&literal);

@@ -90,6 +90,7 @@ impl Coercion {
             (Some(other), own) if other.conversion == *own => {
                 Some(if other.is_preferred { self } else { other.clone() })
             }
+            (None, Conversion::Field { to: Type::String, .. } | Conversion::Original) => Some(self),
             (_, Conversion::Count(_) | Conversion::Field { .. } | Conversion::Original)
             | (Some(_), Conversion::Time(_)) => None,
             (_, Conversion::Time(_)) => Some(self.weakened()),

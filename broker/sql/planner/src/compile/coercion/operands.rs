@@ -8,7 +8,7 @@ use sqlparser::ast::{self, BinaryOperator};
 use sqlparser::tokenizer::Location;
 
 use super::outliers::is_nested;
-use super::value::{assigned, coercion_of, convert, counting, is_number};
+use super::value::{Scalar, assigned, coercion_of, convert, counting, is_number};
 use super::{Coercion, Conversion, Unit};
 use crate::compile::coerce::common_type;
 use crate::compile::context::CompileContext;
@@ -32,6 +32,10 @@ pub(in crate::compile) enum Usage {
     Number,
     /// Takes text, or makes it.
     Text,
+    /// Like `Text`, but it also joins arrays.
+    Concatenation,
+    /// Joins values of any type as text.
+    Listing,
     /// Could make text, but its caller needs bytes.
     Bytes,
     /// Takes a time, or a number in a unit of its own.
@@ -52,12 +56,9 @@ impl Usage {
         Some(match expr {
             BinaryOp { op: BinaryOperator::Arrow, .. } | InList { .. } | Between { .. } => Usage::Selection,
             Identifier(_) | CompoundIdentifier(_) | Value(_) | Nested(_) | BinaryOp { .. } => return None,
-            Cast { data_type, .. } => match parse_type(&data_type.to_string()) {
-                Ok(Type::String) => Usage::Text,
-                Ok(to) if is_number(&to) => Usage::Number,
-                Ok(to) if is_temporal(&to) => Usage::Time,
-                _ => Usage::Computation,
-            },
+            Cast { data_type, .. } => {
+                parse_type(&data_type.to_string()).map_or(Usage::Computation, |to| Usage::of_cast(&to))
+            }
             Extract { .. } => Usage::Time,
             ast::Expr::Substring { .. } => Usage::Text,
             ast::Expr::Ceil { .. } | ast::Expr::Floor { .. } => Usage::Integer,
@@ -68,10 +69,20 @@ impl Usage {
         })
     }
 
+    fn of_cast(to: &Type) -> Usage {
+        match to {
+            Type::String => Usage::Text,
+            _ if is_number(to) => Usage::Number,
+            _ if is_temporal(to) => Usage::Time,
+            _ => Usage::Computation,
+        }
+    }
+
     pub(in crate::compile) fn of_function(name: &str) -> Usage {
         match name {
             "COUNT" | "MIN" | "MAX" => Usage::Selection,
             "CONCAT" | "CONCAT_WS" | "SUBSTRING" | "SUBSTR" | "LPAD" | "RPAD" => Usage::Text,
+            "STRING_AGG" | "LISTAGG" | "GROUP_CONCAT" | "ARRAY_JOIN" | "ARRAY_TO_STRING" => Usage::Listing,
             "EPOCH" | "EPOCH_MS" | "EPOCH_US" | "EPOCH_NS" | "DATE_PART" => Usage::Time,
             "MEDIAN" | "PERCENTILE_CONT" | "QUANTILE_CONT" => Usage::Interpolation,
             "ROUND" | "TRUNC" | "CEILING" | "SIGN" | "SQRT" | "POWER" | "POW" | "EXP" | "LN" | "LOG" | "LOG10" => {
@@ -87,7 +98,7 @@ impl Usage {
             And | Or => return None,
             Plus | Minus if matches!(right, ast::Expr::Interval(_)) => Usage::Time,
             Eq | NotEq | Lt | LtEq | Gt | GtEq => Usage::Selection,
-            StringConcat => Usage::Text,
+            StringConcat => Usage::Concatenation,
             Minus => Usage::Subtraction,
             Divide => Usage::Integer,
             _ => Usage::Computation,
@@ -101,7 +112,8 @@ impl Usage {
             Conversion::Count(unit) => {
                 self == Usage::Number || (self == Usage::Interpolation && !unit.time.is_interval())
             }
-            Conversion::Text | Conversion::Original => self == Usage::Text,
+            Conversion::Text => self == Usage::Text,
+            Conversion::Original => matches!(self, Usage::Text | Usage::Listing),
             Conversion::Widen => self != Usage::Selection,
             Conversion::Signed => self == Usage::Integer && rules.has_postgres_types,
             Conversion::Field { to, .. } => self == Usage::Bytes && *to == Type::Bytes,
@@ -114,6 +126,9 @@ impl Usage {
         let rules = resolver.rules();
         if !rules.has_coercible_columns {
             return value;
+        }
+        if self == Usage::Concatenation {
+            return if is_nested(&value.data_type) { value } else { Usage::Text.preferred(value, resolver) };
         }
         let hint = resolver.hint(&value.expr);
         let converted = convert(&value, &hint, None, &|it| self.prefers(it.coercion, rules));
@@ -177,6 +192,15 @@ pub(in crate::compile) fn resolve_expr(
     resolver: &mut dyn Resolver,
 ) -> Result<TypedExpr, Error> {
     let apply: Operation<'_> = &|_, operands| compile_operation(expr, operands);
+    if let ast::Expr::Cast { expr: source, data_type, .. } = expr
+        && let Some(to) = parse_type(&data_type.to_string()).ok().filter(is_nested)
+    {
+        return resolve(usage, None, resolver, &|_, row| {
+            let (sources, values) =
+                (vec![ast::Expr::clone(source)], vec![cast_parts(compile_expr(source, row)?, &to, row)]);
+            Operands { row, leading: None, sources, values, errors: Vec::new() }.apply(&[], apply)
+        });
+    }
     let mut result = resolve(usage, None, resolver, apply)?;
     if let ast::Expr::Cast { kind: ast::CastKind::TryCast | ast::CastKind::SafeCast, expr: operand, .. } = expr
         && usage != Usage::Text
@@ -189,6 +213,13 @@ pub(in crate::compile) fn resolve_expr(
         result.expr = Expr::Coalesce(vec![result.expr, parsed.expr]);
     }
     Ok(result)
+}
+
+/// Converts the scalars of an array, map or struct as a cast of each would.
+fn cast_parts(value: TypedExpr, to: &Type, resolver: &dyn Resolver) -> TypedExpr {
+    let applies =
+        |it: &Scalar<'_>| it.target.is_some_and(|to| Usage::of_cast(to).prefers(it.coercion, resolver.rules()));
+    convert(&value, &resolver.hint(&value.expr), Some(to), &applies).unwrap_or(value)
 }
 
 /// Compiles one operation.
@@ -271,7 +302,17 @@ impl Operands<'_> {
         // Beside a time, an ordinary number would count milliseconds or days.
         let has_time = self.values.iter().any(|it| is_temporal(&it.data_type));
         let counts_time = |it| matches!(self.coercion(it), Some(Coercion { conversion: Conversion::Time(_), .. }));
-        let usage = |value| if has_time && counts_time(value) { Usage::Time } else { usage };
+        // A comparison would parse a constant subquery only when it meets a row.
+        let has_text =
+            self.values.iter().any(|it| it.data_type == Type::String && !matches!(it.expr, Expr::Literal(_)));
+        let is_lenient = |it| self.coercion(it).is_some_and(|it| it.is_lenient());
+        let usage = |value| match usage {
+            _ if has_time && counts_time(value) => Usage::Time,
+            Usage::Selection if has_text && !has_time && is_lenient(value) && is_number(&value.data_type) => {
+                Usage::Text
+            }
+            usage => usage,
+        };
         self.values.iter().map(|value| usage(value).preferred(value.clone(), self)).collect()
     }
 

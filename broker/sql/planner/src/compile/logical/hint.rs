@@ -41,12 +41,12 @@ impl Hint {
         let whole = coercions.as_slice().first().and_then(|first| first.as_ref()?.of_nested(depth));
         let mut part = |logical_type: &LogicalType| Hint::new(logical_type, coercions, depth + 1);
         let scalar = match logical_type {
-            LogicalType::Array(item) => return part(item).array().with(whole),
+            LogicalType::Array(item) => return part(item).array().with_whole(whole),
             LogicalType::Map(key, value) => {
-                return Hint::Map(Hint::from(&**key).into(), part(value).into()).with(whole);
+                return Hint::Map(Hint::from(&**key).into(), part(value).into()).with_whole(whole);
             }
             LogicalType::Struct(fields) => {
-                return Hint::Struct(fields.iter().map(|it| part(&it.1)).collect()).with(whole);
+                return Hint::Struct(fields.iter().map(|it| part(&it.1)).collect()).with_whole(whole);
             }
             LogicalType::Null => Hint::Null,
             scalar => Hint::Scalar(scalar.clone()),
@@ -88,6 +88,20 @@ impl Hint {
             Some(coercion) => Hint::Coercible(self.own().clone().into(), coercion),
             None => self,
         }
+    }
+
+    /// For an array, map or struct. Its scalars then convert to the text of their values.
+    fn with_whole(self, coercion: Option<Coercion>) -> Hint {
+        fn scalars(hint: Hint, coercion: &Coercion) -> Hint {
+            match hint {
+                Hint::Array(item) => scalars(*item, coercion).array(),
+                Hint::Map(key, item) => Hint::Map(key, scalars(*item, coercion).into()),
+                Hint::Struct(fields) => Hint::Struct(fields.into_iter().map(|it| scalars(it, coercion)).collect()),
+                scalar => scalar.with(Some(coercion.weakened())),
+            }
+        }
+        let Some(coercion) = coercion else { return self };
+        scalars(self, &coercion).with(Some(coercion))
     }
 
     pub(super) fn is_local(&self) -> bool {

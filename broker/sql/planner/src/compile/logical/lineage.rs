@@ -102,7 +102,12 @@ impl Lineage {
                 Type::TimeMicros if from.is_timestamp() => self.time_of_day(operand, to),
                 // Coercions have these rules.
                 Type::Decimal(..) if from != to && *casts == CastRules::V1 => Hint::computed(&[self.expr(operand)]),
-                Type::Double if *casts == CastRules::V1 => Hint::Plain.with(time_count(&self.expr(operand)).cloned()),
+                Type::Double if *casts == CastRules::V1 => {
+                    let operand = self.expr(operand);
+                    let text =
+                        operand.coercion().filter(|it| it.conversion == Conversion::Original).map(Coercion::weakened);
+                    Hint::Plain.with(time_count(&operand).cloned().or(text))
+                }
                 Type::Decimal(..) => Hint::Decimal,
                 _ => Hint::Plain,
             },

@@ -20,7 +20,7 @@ use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::ConstantResolver;
 use crate::compile::typer::Resolver;
-use crate::compile::{ResultType, parameters, time};
+use crate::compile::{ResultType, coercion, parameters, time};
 use crate::sql::Error;
 
 /// The types that the other operands are converted to, by priority.
@@ -245,10 +245,11 @@ pub(in crate::compile) fn align_compared<T: AsMut<[TypedExpr]>>(
 
 /// Like [`align_compared`], for values of two rows.
 pub(in crate::compile) fn align_across(
-    [left, right]: [TypedExpr; 2],
+    values: [TypedExpr; 2],
     rows: [&dyn Resolver; 2],
     at: Location,
 ) -> Result<[TypedExpr; 2], Error> {
+    let [left, right] = coercion::align(values, rows);
     let to = common_dominant([dominant_type(&left, rows[0]), dominant_type(&right, rows[1])]);
     Ok([comparison_key(left, to, rows[0], at)?, comparison_key(right, to, rows[1], at)?])
 }

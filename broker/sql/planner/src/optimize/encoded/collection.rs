@@ -14,9 +14,6 @@ const PAIRED_NODES_MAX: usize = 1_000;
 const OWN: usize = 0;
 const COMPANION: usize = 1;
 
-/// Their names, where an aggregate collects pairs.
-const PAIR_FIELDS: [&str; 2] = ["_own", "_companion"];
-
 impl Row<'_> {
     /// Turns a collection into one of pairs, and returns the type of its companion.
     fn pair(&self, collection: &mut Expr, keeps_nulls: bool) -> Option<Type> {
@@ -80,7 +77,7 @@ impl Row<'_> {
     /// themselves, so that their companions cannot change which it keeps.
     pub(super) fn replace_elements(&self, expr: &mut Expr, mut arrays: Vec<Expr>) -> Option<Type> {
         let mut item = Type::Null;
-        for array in arrays.iter_mut().filter(|it| self.companion(it).is_none_or(|it| it.1 != Type::Null)) {
+        for array in arrays.iter_mut().filter(|it| **it != Expr::Literal(Value::Null)) {
             item = either(item, element(self.pair(array, true)?)?)?;
         }
         *expr = Expr::Call(&ENCODED_ELEMENTS, [vec![expr.clone()], arrays].concat(), None);
@@ -108,23 +105,6 @@ impl Row<'_> {
         unpair(expr, COMPANION, &paired);
         Some(paired)
     }
-}
-
-/// The argument of an aggregate that drops duplicates: a value with its companion, or null.
-pub(super) fn pair_of(own: (Expr, Type), companion: (Expr, Type)) -> (Expr, Type) {
-    let fields = PAIR_FIELDS.map(str::to_owned).into_iter().zip([own.1, companion.1]);
-    let is_null = Expr::IsNull(own.0.clone().into());
-    let pair = Expr::Case(vec![(is_null, Expr::Literal(Value::Null))], Expr::Struct(vec![own.0, companion.0]).into());
-    (pair, Type::Struct(fields.collect()))
-}
-
-/// If the companion of a column consists of [`pair_of`]: the one that has an element for each of the column's.
-pub(super) fn of_collected(column: usize, (companion, data_type): &(usize, Type)) -> Option<(Expr, Type)> {
-    let Type::Array(item) = data_type else { return None };
-    let Type::Struct(fields) = &**item else { return None };
-    let (_, item) = fields.get(COMPANION).filter(|(name, _)| name == PAIR_FIELDS[COMPANION])?;
-    let arguments = vec![Expr::Column(column), Expr::Column(*companion)];
-    Some((Expr::Call(&ENCODED_ELEMENTS, arguments, None), Type::Array(item.clone().into())))
 }
 
 fn field(column: usize, index: usize) -> Expr {

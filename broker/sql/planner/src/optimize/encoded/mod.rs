@@ -2,6 +2,7 @@
 //! nanoseconds. The scan reads the field a second time, and each operator carries that *companion*
 //! beside its column. Pruning removes the companions that nothing uses.
 
+mod aggregated;
 mod collection;
 mod row;
 
@@ -9,10 +10,10 @@ use leat_plan::graph::{
     Aggregate, Analytic, Graph, Join, MatchRecognize, Measure, Node, NodeId, NodeKind, Over, Recursion, Reference,
     Sink, WindowFunction,
 };
-use leat_plan::{AggregateCall, Column, ColumnOrigin, Function, Lag, Source};
-use leat_values::expr::Expr;
-use leat_values::value::{Type, Value};
+use leat_plan::{Column, ColumnOrigin, Lag, Source};
+use leat_values::value::Type;
 
+use self::aggregated::{finished, variants_of_key};
 pub(crate) use self::row::reads_encoded_field;
 use self::row::{Outcome, Row};
 use super::expressions::{map_references, passed_columns, push_columns, push_selection};
@@ -21,6 +22,9 @@ use crate::notice::{Code, Notice};
 
 /// How often a graph is rewritten, each time without the companions that a recursive term has lost.
 const ATTEMPTS_MAX: usize = 16;
+
+/// For how many columns of recursions it is tried whether they need their companions.
+const RECURSIVE_COLUMNS_MAX: usize = 32;
 
 const MISSED: Notice = Notice::constant(
     Code::InexactValue,
@@ -40,12 +44,33 @@ enum Slot {
 
 /// Returns notices about the values that have lost their companions.
 pub(crate) fn resolve(graph: &mut Graph, encoded_type: EncodedType<'_>) -> Vec<Notice> {
-    let mut lost = Vec::new();
-    (0..ATTEMPTS_MAX).find_map(|_| attempt(graph, encoded_type, &mut lost)).unwrap_or_else(|| vec![MISSED])
+    let without =
+        |mut lost: Vec<_>| Some(((0..ATTEMPTS_MAX).find_map(|_| attempt(graph, encoded_type, &mut lost))?, lost));
+    let Some((mut best, mut lost)) = without(Vec::new()) else { return vec![MISSED] };
+    // Pruning leaves a recursion all its columns, and computing an unused companion could fail.
+    for column in best.recursive_columns.clone().into_iter().take(RECURSIVE_COLUMNS_MAX) {
+        if let Some(fewer) = without([&lost[..], &[column]].concat()).filter(|it| it.0.miss_count == best.miss_count) {
+            (best, lost) = fewer;
+        }
+    }
+    if let Some(nodes) = best.nodes {
+        graph.nodes = nodes;
+    }
+    best.notices.into_iter().chain((best.miss_count > 0).then_some(MISSED)).collect()
+}
+
+struct Rewrite {
+    /// `None` if no call has found a companion.
+    nodes: Option<Vec<Node>>,
+    notices: Vec<Notice>,
+    miss_count: usize,
+    /// The columns of working tables that have a companion.
+    recursive_columns: Vec<(NodeId, usize)>,
 }
 
 /// `lost` has the columns of working tables that get no companion. Returns `None` if it adds to them.
-fn attempt(graph: &mut Graph, encoded_type: EncodedType<'_>, lost: &mut Vec<(NodeId, usize)>) -> Option<Vec<Notice>> {
+fn attempt(graph: &Graph, encoded_type: EncodedType<'_>, lost: &mut Vec<(NodeId, usize)>) -> Option<Rewrite> {
+    let mut recursive_columns = Vec::new();
     let (outcome, mut rewritten, mut notices) = (Outcome::default(), Graph::default(), Vec::new());
     // For each node: its output without the companions, and with them after its own columns.
     let mut outputs: Vec<(NodeId, NodeId, Row<'_>)> = Vec::new();
@@ -59,6 +84,7 @@ fn attempt(graph: &mut Graph, encoded_type: EncodedType<'_>, lost: &mut Vec<(Nod
             NodeKind::Recursion(Recursion::WorkingTable) => {
                 let mut kept = rows[0].companions.clone();
                 kept.retain(|it| !lost.contains(&(outputs.len(), it.0)));
+                recursive_columns.extend(kept.iter().map(|it| (outputs.len(), it.0)));
                 keep(&mut rewritten, &mut node.inputs[0], &mut rows[0], &kept);
             }
             NodeKind::Recursion(Recursion::Union { .. }) => {
@@ -98,13 +124,25 @@ fn attempt(graph: &mut Graph, encoded_type: EncodedType<'_>, lost: &mut Vec<(Nod
             true => id,
             false => push_selection(&mut rewritten, id, Vec::new(), columns),
         };
-        outputs.push((select(&order[..width]), select(&order), row));
+        let (without, mut with) = (select(&order[..width]), select(&order));
+        finish_aggregates(&mut rewritten, &mut with, &mut row);
+        outputs.push((without, with, row));
     }
-    if outcome.has_resolved.get() {
-        graph.nodes = rewritten.nodes;
+    let nodes = outcome.has_resolved.get().then_some(rewritten.nodes);
+    Some(Rewrite { nodes, notices, miss_count: outcome.miss_count.get(), recursive_columns })
+}
+
+/// Replaces what aggregates have collected by the companions that it stands for.
+fn finish_aggregates(graph: &mut Graph, node: &mut NodeId, row: &mut Row<'_>) {
+    for index in 0..row.companions.len() {
+        let ((column, data_type), position) = (row.companions[index].clone(), row.width + index);
+        if let Some((companion, data_type)) = finished(column, &(position, data_type)) {
+            let width = graph.nodes[*node].columns.len();
+            let extended = push_columns(graph, *node, vec![(companion, (String::new(), data_type.clone()))]);
+            let columns = Vec::from_iter((0..width).map(|it| if it == position { width } else { it }));
+            (*node, row.companions[index].1) = (push_selection(graph, extended, Vec::new(), &columns), data_type);
+        }
     }
-    notices.extend(outcome.has_missed.get().then_some(MISSED));
-    Some(notices)
 }
 
 /// For a pipeline that converts times in one place, and writes them as they are in another.
@@ -210,17 +248,9 @@ fn aggregate(aggregate: &mut Aggregate, row: &Row<'_>, width: usize) -> Vec<Slot
     for (index, (column, data_type)) in
         aggregate.keys.iter().enumerate().filter_map(|(index, &key)| Some((index, row.column(key)?)))
     {
-        // The rows of a group can differ in what their key has dropped.
-        aggregate.calls.push(AggregateCall {
-            function: Function::Min,
-            argument: Some(Expr::Column(column)),
-            argument_type: data_type.clone(),
-            filter: None,
-            result_type: data_type.clone(),
-            empty_result: Value::Null,
-            retracts: aggregate.has_changing_input,
-        });
-        companions.push(Slot::Companion(index, data_type));
+        let call = variants_of_key(column, data_type, aggregate.has_changing_input);
+        companions.push(Slot::Companion(index, call.result_type.clone()));
+        aggregate.calls.push(call);
     }
     aggregate.having.iter_mut().for_each(|having| row_with(row, end, &companions).resolve(having));
     [own(0..end), companions, own(end..width)].concat()

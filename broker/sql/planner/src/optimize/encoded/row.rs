@@ -7,10 +7,13 @@ use leat_values::expr::function::{ENCODED_FIELD, Returns};
 use leat_values::expr::{Expr, LambdaOp, NumericType, Operator};
 use leat_values::value::{Type, Value};
 
-use super::collection::{of_collected, pair_of};
+use super::aggregated::{finished, pair_of, unless_null};
 
 /// Starts the field names in the companion of a constructed struct, which has null for the fields without one.
 const PARTIAL_FIELD_PREFIX: &str = "_companion_";
+
+/// How many further pairs an aggregate with a limit keeps, for values that differ only in their companions.
+const VARIANTS_MAX: usize = 1_000;
 
 /// Whether an expression has a call that only [`resolve`](super::resolve) makes exact.
 pub(crate) fn reads_encoded_field(expr: &Expr) -> bool {
@@ -34,7 +37,7 @@ fn converts(op: &LambdaOp) -> bool {
 #[derive(Default)]
 pub(super) struct Outcome {
     pub(super) has_resolved: Cell<bool>,
-    pub(super) has_missed: Cell<bool>,
+    pub(super) miss_count: Cell<usize>,
 }
 
 /// `width` columns, followed by companions.
@@ -63,6 +66,7 @@ impl<'a> Row<'a> {
             && **function == ENCODED_FIELD
             && let [value, substitute, Expr::Literal(name)] = &mut arguments[..]
         {
+            let unresolved = value.clone();
             self.resolve(value);
             let found = self.companion(value).filter(|(_, it)| name.as_str() == Some(&it.to_string()));
             if found.is_none() && matches!(substitute, Expr::Lambda(_)) {
@@ -70,7 +74,14 @@ impl<'a> Row<'a> {
                 *expr = substitute.clone();
                 return self.resolve(expr);
             }
-            let Some((companion, _)) = found else { return self.outcome.has_missed.set(true) };
+            if found.is_none()
+                && let Some(converted) =
+                    self.convert_branches(value, &with_operand(substitute.clone(), &unresolved, value), name)
+            {
+                *expr = converted;
+                return self.outcome.has_resolved.set(true);
+            }
+            let Some((companion, _)) = found else { return self.outcome.miss_count.update(|count| count + 1) };
             *expr = companion;
             return self.outcome.has_resolved.set(true);
         }
@@ -78,6 +89,25 @@ impl<'a> Row<'a> {
         if matches!(expr, Expr::Lambda(lambda) if converts(&lambda.op)) {
             self.resolve_lambda(expr);
         }
+    }
+
+    /// For a choice among values of which some never had an encoded form, such as a literal.
+    fn convert_branches(&self, value: &Expr, substitute: &Expr, type_name: &Value) -> Option<Expr> {
+        let mut converted = value.clone();
+        let branches: Vec<&mut Expr> = match &mut converted {
+            Expr::Coalesce(values) => values.iter_mut().collect(),
+            Expr::Case(branches, otherwise) => {
+                branches.iter_mut().map(|it| &mut it.1).chain([&mut **otherwise]).collect()
+            }
+            _ => return None,
+        };
+        let mut has_companion = false;
+        for branch in branches {
+            let found = self.companion(branch).filter(|(_, it)| type_name.as_str() == Some(&it.to_string()));
+            has_companion |= found.is_some();
+            *branch = found.map_or_else(|| with_operand(substitute.clone(), value, branch), |it| it.0);
+        }
+        has_companion.then_some(converted)
     }
 
     pub(super) fn resolve_call(&self, call: &mut AggregateCall) {
@@ -97,12 +127,11 @@ impl<'a> Row<'a> {
             Expr::Column(column) => {
                 let companion = self.column(*column)?;
                 let data_type;
-                (*expr, data_type) =
-                    of_collected(*column, &companion).unwrap_or((Expr::Column(companion.0), companion.1));
+                (*expr, data_type) = finished(*column, &companion).unwrap_or((Expr::Column(companion.0), companion.1));
                 Some(data_type)
             }
-            _ if let Some(time) = shifted_time(expr) => {
-                *expr = self.nanos_after_shift(expr, time)?;
+            _ if shifted_time(expr).is_some() => {
+                *expr = compute(Operator::Add, nanos_of(expr), self.dropped_nanos(expr)?);
                 Some(Type::BigInt)
             }
             Expr::Call(function, values, None) if let Some(arrays) = element_sources(function.name(), values) => {
@@ -110,8 +139,7 @@ impl<'a> Row<'a> {
             }
             Expr::Call(function, values, _) if matches!(function.name(), "NULLIF" | "CANONICAL") => {
                 let (companion, data_type) = self.companion(values.first()?)?;
-                let is_null = Expr::IsNull(expr.clone().into());
-                *expr = Expr::Case(vec![(is_null, Expr::Literal(Value::Null))], companion.into());
+                *expr = unless_null(expr.clone(), companion);
                 Some(data_type)
             }
             Expr::Call(function, values, _) if let Returns::Entries(key, value) = function.result => {
@@ -151,14 +179,20 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// The nanoseconds of a time that is `origin` plus or minus an interval. Only they have a companion that counts.
-    fn nanos_after_shift(&self, shifted: &Expr, origin: &Expr) -> Option<Expr> {
-        let compute =
-            |op, left: Expr, right: Expr| Expr::Arithmetic(op, NumericType::BigInt, left.into(), right.into());
-        let nanos = |micros: &Expr| compute(Operator::Multiply, micros.clone(), Expr::Literal(Value::Int(1_000)));
-        let origin = std::iter::successors(Some(origin), |it| shifted_time(it)).last()?;
-        let (exact, _) = self.companion(origin).filter(|it| it.1 == Type::BigInt)?;
-        Some(compute(Operator::Add, nanos(shifted), compute(Operator::Subtract, exact, nanos(origin))))
+    /// What the microseconds of a sum of times and intervals lack. An integer can pass for one, but nothing
+    /// asks for its companion.
+    fn dropped_nanos(&self, time: &Expr) -> Option<Expr> {
+        let Some(operand) = shifted_time(time) else {
+            let (exact, _) = self.companion(time).filter(|it| it.1 == Type::BigInt)?;
+            return Some(compute(Operator::Subtract, exact, nanos_of(time)));
+        };
+        let dropped = self.dropped_nanos(operand)?;
+        Some(match time {
+            Expr::Arithmetic(op, _, _, right) if let Some(other) = self.dropped_nanos(right) => {
+                compute(*op, dropped, other)
+            }
+            _ => dropped,
+        })
     }
 
     fn replace_fields(&self, values: &mut [Expr]) -> Option<Type> {
@@ -198,8 +232,7 @@ impl<'a> Row<'a> {
         over(Expr::Column(column)).or_else(|| {
             let Type::Struct(fields) = &call.argument_type else { return None };
             let values = (0..fields.len()).map(|index| Expr::Field(Expr::Column(column).into(), index));
-            let is_null = Expr::IsNull(Expr::Column(column).into());
-            over(Expr::Case(vec![(is_null, Expr::Literal(Value::Null))], Expr::Struct(values.collect()).into()))
+            over(unless_null(Expr::Column(column), Expr::Struct(values.collect())))
         })
     }
 }
@@ -220,13 +253,32 @@ fn sorted_row(argument: &Expr, data_type: &Type, companion: Companion<'_>) -> Op
     Some((argument, Type::Struct(fields)))
 }
 
+/// An expression with `new` in place of `old`.
+fn with_operand(mut expr: Expr, old: &Expr, new: &Expr) -> Expr {
+    if expr == *old {
+        return new.clone();
+    }
+    expr.for_each_child_mut(&mut |child| {
+        *child = with_operand(std::mem::replace(child, Expr::Literal(Value::Null)), old, new)
+    });
+    expr
+}
+
+fn compute(op: Operator, left: Expr, right: Expr) -> Expr {
+    Expr::Arithmetic(op, NumericType::BigInt, left.into(), right.into())
+}
+
+fn nanos_of(micros: &Expr) -> Expr {
+    compute(Operator::Multiply, micros.clone(), Expr::Literal(Value::Int(1_000)))
+}
+
 /// The operand of an expression that can be a step in adding an interval to a time.
 fn shifted_time(expr: &Expr) -> Option<&Expr> {
     match expr {
         Expr::Arithmetic(Operator::Add | Operator::Subtract, _, time, _) => Some(time),
         Expr::Cast { operand, from, to, .. } if from.is_micros() && to.is_micros() => Some(operand),
-        Expr::Call(function, values, _) if matches!(function.name(), "TIMEADD" | "TIMESUB" | "WITH_MICROS") => {
-            values.last()
+        Expr::Call(function, values, _) => {
+            values.last().filter(|_| matches!(function.name(), "TIMEADD" | "TIMESUB" | "WITH_MICROS" | "JUSTIFY_HOURS"))
         }
         _ => None,
     }
@@ -237,9 +289,10 @@ fn element_sources(function: &str, arguments: &[Expr]) -> Option<Vec<Expr>> {
     Some(match (function, arguments) {
         ("ARRAY_DISTINCT" | "ARRAY_EXCEPT" | "ARRAY_INTERSECT" | "ARRAY_REMOVE", [array, ..]) => vec![array.clone()],
         ("ARRAY_UNION", arrays) => arrays.to_vec(),
-        ("ARRAY_APPEND" | "ARRAY_REPLACE", [array, .., added]) | ("ARRAY_PREPEND", [added, array]) => {
+        ("ARRAY_APPEND" | "ARRAY_REPLACE", [array, .., added]) => {
             vec![array.clone(), Expr::Array(vec![added.clone()])]
         }
+        ("ARRAY_PREPEND", [added, array]) => vec![Expr::Array(vec![added.clone()]), array.clone()],
         _ => return None,
     })
 }
@@ -295,5 +348,12 @@ fn retyped(call: &AggregateCall, argument_type: Type) -> Option<AggregateCall> {
         Earliest { .. } | Latest { .. } | Function::TopK { .. } => Type::Array(argument_type.clone().into()),
         _ => return None,
     };
-    Some(AggregateCall { argument_type, result_type, ..call.clone() })
+    let function = match call.function {
+        Function::Set { limit, include_nulls } => {
+            Function::Set { limit: limit.saturating_add(VARIANTS_MAX), include_nulls }
+        }
+        Function::TopKDistinct { k } => Function::TopKDistinct { k: k.saturating_add(VARIANTS_MAX) },
+        other => other,
+    };
+    Some(AggregateCall { function, argument_type, result_type, ..call.clone() })
 }

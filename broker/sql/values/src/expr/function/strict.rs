@@ -1,6 +1,6 @@
 //! Overloads for the dialects in which a function returns the true value or fails.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::Parameter::{Any, Array, Bytes, Integer, Text};
 use super::{
@@ -153,18 +153,22 @@ fn pairs(own: &Value, encoded: &Value, keeps_nulls: bool) -> Value {
 
 fn counterparts(values: Arguments<'_, '_>) -> EvalResult {
     let Value::Array(elements) = &*values[0] else { return Ok(Value::Null) };
-    let mut known = BTreeMap::from([(&Value::Null, &Value::Null)]);
+    let mut known = BTreeMap::from([(&Value::Null, VecDeque::from([&Value::Null]))]);
     for pairs in &values[1..] {
         let Value::Array(pairs) = &**pairs else { continue };
         for pair in pairs {
             if let Value::Struct(pair) = pair
                 && let [own, encoded] = &pair[..]
             {
-                known.entry(own).or_insert(encoded);
+                known.entry(own).or_default().push_back(encoded);
             }
         }
     }
-    let found: Option<_> = elements.iter().map(|own| known.get(own).copied().cloned()).collect();
+    // Equal elements take their counterparts in order.
+    let next = |queue: &mut VecDeque<&Value>| {
+        if queue.len() > 1 { queue.pop_front() } else { queue.front().copied() }.cloned()
+    };
+    let found: Option<_> = elements.iter().map(|own| known.get_mut(own).and_then(next)).collect();
     found.map(Value::Array).ok_or_else(|| {
         EvalError::new("too many values differ only in their nanoseconds or their text")
             .with_remedy("convert them before they are aggregated")

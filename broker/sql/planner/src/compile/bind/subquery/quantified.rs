@@ -8,7 +8,6 @@ use crate::compile::bind::Binder;
 use crate::compile::bind::calc::{NULL, and_all, boolean, is_null, not};
 use crate::compile::bind::decorrelate::{Decorrelation, null_safe_join};
 use crate::compile::bind::relation::Relation;
-use crate::compile::coercion;
 use crate::compile::scope::TypedExpr;
 use crate::compile::typer::{RowResolver, compared_with_type, compile_expr, location_of};
 use crate::optimize::conditions::{comparable_double, lenient};
@@ -58,7 +57,6 @@ impl Binder<'_> {
             let operands = [left, TypedExpr::new(expr, data_type)];
             self.trace(&mut subquery.selection.relation);
             let rows = [&outer.scope, &subquery.selection.relation.scope].map(RowResolver);
-            let operands = coercion::align(operands, [&rows[0], &rows[1]]);
             let operands =
                 crate::compile::postgresql::align_across(operands, [&rows[0], &rows[1]], location_of(value))?;
             let ([left, right], data_type) =
