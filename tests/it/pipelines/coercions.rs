@@ -75,7 +75,7 @@ async fn a_json_schema_time_is_its_written_text_where_text_is_needed() {
         let query = format!("SELECT LAG(seen, 1, {default}) OVER (ORDER BY seen) FROM visits");
         expect_rows(&fixture.sql, &query, json!([[expected]])).await;
     }
-    let query = "SELECT SUBSTRING(COALESCE(seen, '2020-01-01T00:00:00Z'), 1, 13), \
+    let query = "SELECT SUBSTRING(COALESCE(NULLIF(seen, seen), COALESCE(seen, '2020-01-01T00:00:00Z')), 1, 13), \
         SUBSTRING(CASE WHEN seen IS NULL THEN seen ELSE TIMESTAMP '2020-01-02 03:00:00' END, 1, 13) FROM visits";
     expect_rows(&fixture.sql, query, json!([["2024-03-01T00", "2020-01-02T03"]])).await;
     let copy = "CREATE STREAM copied AS SELECT seen, SUBSTRING(seen, 1) AS written FROM visits";

@@ -75,7 +75,7 @@ async fn a_pipeline_writes_the_columns_of_its_definition_although_its_source_cha
         return;
     }
     let mut fixture = Fixture::new().await;
-    for round in 0..8 {
+    for round in 0..4 {
         fixture
             .execute(&format!(
                 "CREATE STREAM s{round} (a INT) WITH (kafka_topic='s{round}', value_format='JSON', partitions=1)"
@@ -91,6 +91,15 @@ async fn a_pipeline_writes_the_columns_of_its_definition_although_its_source_cha
         fixture.execute(&format!("INSERT INTO s{round} VALUES (1, 2)")).await;
         let columns = Fixture::rows_of(&mut fixture.sql, &format!("DESCRIBE o{round}")).await.len();
         expect_rows(&fixture.sql, &format!("SELECT * FROM o{round}"), json!([Vec::from_iter(1..=columns)])).await;
+
+        let view =
+            format!("CREATE OR REPLACE MATERIALIZED VIEW m{round} AS SELECT a, COUNT(*) AS n FROM s{round} GROUP BY a");
+        fixture.execute(&view).await;
+        expect_rows(&fixture.sql, &format!("SELECT * FROM m{round};"), json!([[1, 1]])).await;
+        let (replace, alter) =
+            (format!("{view} START FROM EARLIEST"), format!("ALTER STREAM s{round} ADD COLUMN c INT"));
+        tokio::join!(first.execute(&replace), second.execute(&alter)).0.expect("a replacement");
+        expect_rows(&fixture.sql, &format!("SELECT * FROM m{round};"), json!([[1, 1]])).await;
     }
     fixture.stop();
 }

@@ -545,6 +545,7 @@ async fn a_column_with_outliers_is_text_wherever_that_is_needed() {
         ),
         ("SELECT id FROM odd WHERE n IN (SELECT g FROM odd)", json!([[1]])),
         ("SELECT id FROM odd WHERE n = (SELECT 'n/a')", json!([[1]])),
+        ("SELECT COUNT(*) FROM odd WHERE n < (SELECT '10')", json!([[20]])),
         ("SELECT n FROM odd WHERE id = 1 UNION ALL SELECT 'z' ORDER BY 1", json!([["n/a"], ["z"]])),
         ("SELECT CAST(e AS ARRAY<STRING>), ARRAY_JOIN(e, ',') FROM odd WHERE id = 1", json!([[["2", "x"], "2,x"]])),
         ("SELECT STRING_AGG(n, ',') FROM odd WHERE id = 1", json!([["n/a"]])),

@@ -33,6 +33,8 @@ struct Period {
     lag_ms: i64,
     /// The right time at the end.
     end_ms: i64,
+    /// An earlier process has saved it.
+    is_loaded: bool,
 }
 
 impl Period {
@@ -42,6 +44,7 @@ impl Period {
             until_ms: self.until_ms.max(other.until_ms),
             lag_ms: self.lag_ms.max(other.lag_ms),
             end_ms: self.end_ms.max(other.end_ms),
+            is_loaded: self.is_loaded || other.is_loaded,
         }
     }
 
@@ -51,6 +54,7 @@ impl Period {
             until_ms: self.until_ms + ms,
             lag_ms: self.lag_ms + ms,
             end_ms: self.end_ms + ms,
+            ..self
         }
     }
 }
@@ -70,7 +74,7 @@ impl State {
         for from_ms in [previous_ms, self.origin_ms] {
             let until_ms = from_ms + up_ms;
             if right_ms - until_ms > LAG_MS_MAX {
-                self.add(Period { from_ms, until_ms, lag_ms: right_ms - until_ms, end_ms: right_ms });
+                self.add(Period { from_ms, until_ms, lag_ms: right_ms - until_ms, end_ms: right_ms, is_loaded: false });
             }
         }
     }
@@ -90,9 +94,10 @@ impl State {
         }
     }
 
-    /// A period that ends in the future was measured by a clock that was ahead.
+    /// A period that ends in the future was measured by a clock that was ahead. One from before
+    /// the start stays, because all machines may have booted with a clock that is behind.
     fn confirm(&mut self, right_ms: i64) {
-        self.periods.retain(|period| period.end_ms <= right_ms + 2 * MARGIN_MS + LAG_MS_MAX);
+        self.periods.retain(|period| period.is_loaded || period.end_ms <= right_ms + 2 * MARGIN_MS + LAG_MS_MAX);
     }
 
     fn correct(&self, modified_ms: i64) -> i64 {
@@ -133,7 +138,7 @@ impl ClockLag {
         let (mut fields, mut periods) = (FieldReader::new(&path, &body), Vec::new());
         while !fields.is_at_end() {
             let (from_ms, until_ms) = (fields.i64()?, fields.i64()?);
-            periods.push(Period { from_ms, until_ms, lag_ms: fields.i64()?, end_ms: fields.i64()? });
+            periods.push(Period { from_ms, until_ms, lag_ms: fields.i64()?, end_ms: fields.i64()?, is_loaded: true });
         }
         let mut state = self.state.lock();
         (state.saved, state.periods) = (periods.clone(), periods);

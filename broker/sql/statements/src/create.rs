@@ -190,7 +190,9 @@ impl NewPipeline {
                 ),
             ));
         }
-        match self.start(pipelines, out.caller(), Some(catalog)).await? {
+        // Once the old pipeline is dropped, the statement cannot be repeated.
+        let compiled_with = old.is_none_or(|old| old.statement.topics.is_none()).then_some(catalog);
+        match self.start(pipelines, out.caller(), compiled_with).await? {
             Some(_) if is_cleared => {
                 out.add_outcome(format!("Topic {topic} already has rows of the replaced pipeline. They are deleted."))
             }

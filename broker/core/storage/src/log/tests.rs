@@ -382,7 +382,7 @@ fn a_clock_that_is_behind_does_not_age_records_without_a_timestamp() {
         }
         let start = |now_ms| log.reader().retention_start(now_ms, Some(DAY_MS as u64), None, 1).unwrap();
         assert_eq!([start(clock_ms::<30>()), start(clock_ms::<32>())], [None, Some(1)]);
-        assert_eq!(lag.check(None), is_first);
+        assert_eq!(lag.check(Some(right_ms())), is_first);
         lag.save(&env, temp.path()).unwrap();
     }
 }

@@ -3,7 +3,7 @@
 //! operand is typed once, without regard to the operation.
 
 use leat_values::expr::Expr;
-use leat_values::value::Type;
+use leat_values::value::{Type, Value};
 use sqlparser::ast::{self, BinaryOperator};
 use sqlparser::tokenizer::Location;
 
@@ -264,6 +264,12 @@ pub(in crate::compile) fn resolve(
     })
 }
 
+/// Whether a choice among literals has a string that is no number.
+fn can_be_other_text(expr: &Expr) -> bool {
+    let is_other = |it: &Expr| matches!(it, Expr::Literal(Value::String(text)) if text.trim().parse::<f64>().is_err());
+    matches!(expr, Expr::Case(branches, otherwise) if branches.iter().map(|it| &it.1).chain([&**otherwise]).any(is_other))
+}
+
 /// Types each operand of an operation when that first asks for it, and from then on returns `values`.
 struct Operands<'a> {
     row: &'a mut dyn Resolver,
@@ -303,8 +309,7 @@ impl Operands<'_> {
         let has_time = self.values.iter().any(|it| is_temporal(&it.data_type));
         let counts_time = |it| matches!(self.coercion(it), Some(Coercion { conversion: Conversion::Time(_), .. }));
         // A comparison would parse a constant subquery only when it meets a row.
-        let has_text =
-            self.values.iter().any(|it| it.data_type == Type::String && !matches!(it.expr, Expr::Literal(_)));
+        let has_text = self.values.iter().any(|it| can_be_other_text(&it.expr));
         let is_lenient = |it| self.coercion(it).is_some_and(|it| it.is_lenient());
         let usage = |value| match usage {
             _ if has_time && counts_time(value) => Usage::Time,

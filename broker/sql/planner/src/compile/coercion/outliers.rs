@@ -32,7 +32,7 @@ impl Coercion {
 
     /// If this stands for the coercion of a nested value at that depth: the coercion.
     pub(in crate::compile) fn of_nested(&self, depth: usize) -> Option<Coercion> {
-        (self.conversion == Conversion::Nested(depth)).then(|| Coercion { conversion: Conversion::Original, ..*self })
+        (self.conversion == Conversion::Nested(depth)).then_some(Coercion { conversion: Conversion::Original, ..*self })
     }
 }
 

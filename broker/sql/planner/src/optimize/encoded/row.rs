@@ -104,8 +104,10 @@ impl<'a> Row<'a> {
         let mut has_companion = false;
         for branch in branches {
             let found = self.companion(branch).filter(|(_, it)| type_name.as_str() == Some(&it.to_string()));
+            let substitute = with_operand(substitute.clone(), value, branch);
+            let found = found.map(|it| it.0).or_else(|| self.convert_branches(branch, &substitute, type_name));
             has_companion |= found.is_some();
-            *branch = found.map_or_else(|| with_operand(substitute.clone(), value, branch), |it| it.0);
+            *branch = found.unwrap_or(substitute);
         }
         has_companion.then_some(converted)
     }
