@@ -74,6 +74,11 @@ fn a_lost_tail_is_recovered_or_else_reported_and_kept_as_a_stray() {
     (1..20).for_each(|offset| trimmed.append_at(offset, batch(&["other"])));
     cluster.cli(1, "records delete trimmed --partition 0 --before 20");
     assert_eq!(trimmed.offset_at_leader(-2), 20);
+    // A trim that finishes after the next election also discards the epoch that shows the divergence.
+    wait_until("the records are deleted on both replicas", || {
+        (1..=2)
+            .all(|node| segments_on(&cluster, node, "trimmed").iter().all(|it| it.ends_with(format!("{:020}.log", 20))))
+    });
     // The leader then has its entries only on disk, so its probes are empty.
     (1..=2).for_each(|node| cluster.terminate(node));
     cluster.restart_all();
