@@ -14,7 +14,7 @@ const WEATHER: [&str; 3] = [
 ];
 
 /// The rows of a script, and its notices, one per line.
-async fn run(sql: &mut Sql, text: &str) -> (Json, String) {
+pub(super) async fn run(sql: &mut Sql, text: &str) -> (Json, String) {
     let (mut rows, mut notices, mut events) = (Vec::new(), Vec::new(), sql.run(text).await.expect(text));
     while let Some(event) = events.next().await.expect(text) {
         match event {
@@ -679,6 +679,16 @@ async fn every_statement_gets_the_same_types_of_a_small_topic() {
     expect_rows(&fixture.sql, "SELECT refund FROM kept", json!([[1]])).await;
     fixture.execute("CREATE VIEW returned AS SELECT * FROM returns").await;
     assert_eq!(run(&mut fixture.sql, &windows.replace("sales", "returned")).await.0, json!([[4_001]]));
+    // Nor does one that is found in search of the type of another.
+    let mut records = sparse_records("notes", 4_000, &[r#""note":1,"due":"2020-01-01T00:00:00Z""#]);
+    records.insert(0, ProducerRecord::to("notes").value(r#"{"padding":"","note":null}"#));
+    fixture.fill("notes", &[]).await;
+    send_all(&fixture.producer, records).await;
+    fixture.execute("CREATE VIEW noted AS SELECT padding, note FROM notes").await;
+    for source in ["noted", "notes"] {
+        let query = windows.replace("sales", source).replace("COUNT(*)", "COUNT(*) + COUNT(note)");
+        assert_eq!(run(&mut fixture.sql, &query).await.0, json!([[4_002]]), "{query}");
+    }
 
     // A record in the sample counts once, so one among a hundred is an outlier.
     let padding = "x".repeat(30_000);

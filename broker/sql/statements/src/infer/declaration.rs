@@ -91,7 +91,7 @@ impl Declaration {
         let first_of = |wanted: Type| {
             declared
                 .iter()
-                .take(schema.timed_fields_max)
+                .filter(|(name, _)| !schema.rare_times.contains(name))
                 .find(|(_, data_type)| data_type.data_type().in_millis() == wanted)
         };
         let event_time = first_of(Type::Timestamp).or_else(|| first_of(Type::Date)).filter(|_| finds_event_time);
@@ -201,7 +201,7 @@ pub(crate) async fn add_columns(
     let compiled = settings::compile(cx.server(), catalog, &timeless, cx.settings, false)?;
     let Action::Define { definition: source, already_exists: false, .. } = compiled.action else { return Ok(None) };
     let (name, topic) = (&source.name, &source.topic);
-    let usage = Usage::Declaration { has_wildcard: false };
+    let usage = Usage::Declaration { text: String::new(), has_wildcard: false };
     let inferred = if cx.can_infer() { usage.schema_of(cx, topic).await? } else { None };
     let reason = match inferred.filter(|inferred| inferred.schema.values != ValueSchema::Empty) {
         None if !cx.can_infer() => "inferring them needs rules version 3".to_owned(),

@@ -1,6 +1,6 @@
 //! Samples the partitions of a topic at their leaders, and infers the schema on a compute thread.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -45,8 +45,8 @@ pub(super) struct Schema {
     /// The type of the keys, if they are JSON.
     pub(super) json_key: Option<Type>,
     pub(super) extent: Extent,
-    /// Only this many of the first fields can be the event time.
-    pub(super) timed_fields_max: usize,
+    /// The fields that cannot be the event time, because windows would reject the many rows without them.
+    pub(super) rare_times: BTreeSet<String>,
     /// An estimate of the size of all records, which is too high if some have been deleted.
     pub(super) topic_bytes: u64,
     pub(super) profile: ValueProfile,
@@ -312,7 +312,7 @@ fn infer_schema(samples: &[PartitionSample], is_whole: bool, offset_count: u64) 
         primitive_key: (!keys.is_empty()).then(|| infer::primitive_type(&keys)),
         json_key: infer::json_type(&keys).filter(|_| !keys.is_empty()),
         extent: Extent { record_count: values.len(), is_whole },
-        timed_fields_max: usize::MAX,
+        rare_times: BTreeSet::new(),
         topic_bytes: offset_count.saturating_mul(record_bytes as u64),
         profile,
         registered,

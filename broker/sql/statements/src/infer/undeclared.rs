@@ -63,8 +63,9 @@ impl UndeclaredTopics {
             Arc::make_mut(catalog).definitions.put(stream.definition.clone());
         }
         if streams.iter().any(|stream| !stream.extent.is_whole) && names_unknown_column(cx, catalog, statement) {
+            let usage = Usage::UnknownColumn { text: statement.text.to_lowercase() };
             for stream in streams.iter_mut().filter(|stream| !stream.extent.is_whole) {
-                if let Some(scanned) = InferredStream::new(cx, &stream.definition.topic, &Usage::UnknownColumn).await? {
+                if let Some(scanned) = InferredStream::new(cx, &stream.definition.topic, &usage).await? {
                     *stream = scanned.named_like(&stream.definition);
                     Arc::make_mut(catalog).definitions.put(stream.definition.clone());
                 }

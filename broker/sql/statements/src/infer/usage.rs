@@ -1,6 +1,8 @@
 //! Decides whether a sample is enough for a statement, reads further if it is not, and reports what
 //! remains a guess.
 
+use std::collections::BTreeSet;
+
 use leat_formats::infer::{COLUMNS_HEADER, COLUMNS_HEADER_BYTES_MAX, ValueProfile, ValueSchema};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Statement, StatementKind, has_word};
@@ -26,22 +28,22 @@ pub(super) enum Usage {
     /// It lists all of them.
     Description,
     /// It stores all of them.
-    Declaration { has_wildcard: bool },
+    Declaration { text: String, has_wildcard: bool },
     /// It names one that the sample lacks.
-    UnknownColumn,
+    UnknownColumn { text: String },
 }
 
 impl Usage {
     pub(super) fn of(statement: &Statement) -> Usage {
+        let text = statement.text.to_lowercase();
         match statement.kind {
             StatementKind::Describe { .. } | StatementKind::ShowCreate { .. } => Usage::Description,
             // The target of an `INSERT` has no room for further fields.
-            StatementKind::Define(_) | StatementKind::InsertSelect { .. } => Usage::Declaration { has_wildcard: false },
-            StatementKind::CreateAs(_) => {
-                Usage::Declaration { has_wildcard: has_wildcard(&statement.text.to_lowercase()) }
+            StatementKind::Define(_) | StatementKind::InsertSelect { .. } => {
+                Usage::Declaration { text, has_wildcard: false }
             }
+            StatementKind::CreateAs(_) => Usage::Declaration { has_wildcard: has_wildcard(&text), text },
             _ => {
-                let text = statement.text.to_lowercase();
                 let reads_rows = !matches!(statement.kind, StatementKind::InsertValues { .. });
                 Usage::Query { has_wildcard: has_wildcard(&text), text, reads_rows }
             }
@@ -53,7 +55,10 @@ impl Usage {
         let Some(mut schema) = sample::schema_of(cx, topic, SAMPLE_BYTES).await? else { return Ok(None) };
         if !matches!(schema.values, ValueSchema::Objects(_)) {
             // The column may be one of a rare record type.
-            if matches!(self, Usage::UnknownColumn) && schema.registered[1].is_framed() && !schema.extent.is_whole {
+            if matches!(self, Usage::UnknownColumn { .. })
+                && schema.registered[1].is_framed()
+                && !schema.extent.is_whole
+            {
                 schema = sample::scan(cx, topic, schema, SCAN_BYTES_MAX).await?;
             }
             return Ok(Some(InferredSchema { schema, notices: Vec::new() }));
@@ -63,19 +68,16 @@ impl Usage {
         if !schema.extent.is_whole && self.needs_scan(&schema) {
             let scanned = sample::scan(cx, topic, schema.clone(), SCAN_BYTES_MAX).await?;
             widened = self.widening_notice(topic, &schema, &scanned).filter(|_| !is_small);
-            schema = scanned;
+            schema = Schema { rare_times: self.rare_times(&schema, &scanned), ..scanned };
         } else if !schema.extent.is_whole && is_small && !matches!(self, Usage::Query { reads_rows: false, .. }) {
             // The size is an estimate.
             let mut scanned = sample::scan(cx, topic, schema.clone(), 2 * SMALL_TOPIC_BYTES_MAX).await?;
-            // A rare field that nobody asks for could become the event time, or turn a struct into a map.
+            // A rare field that nobody asks for could turn a struct into a map.
             if !self.expands_unknown_fields(&schema) {
                 scanned.profile.restrict_to(&schema.profile);
                 (scanned.values, scanned.extent) = (scanned.profile.schema(), schema.extent);
-            } else if let (Usage::Declaration { .. }, ValueSchema::Objects(sampled)) = (self, &schema.values) {
-                // The windows of its readers would reject all other rows.
-                scanned.timed_fields_max = sampled.len();
             }
-            schema = scanned;
+            schema = Schema { rare_times: self.rare_times(&schema, &scanned), ..scanned };
         }
         let notices = self.notices(topic, &schema).into_iter().chain(widened).collect();
         Ok(Some(InferredSchema { notices, schema }))
@@ -87,8 +89,26 @@ impl Usage {
         match self {
             Usage::Query { text, .. } => untyped.iter().any(|field| has_word(text, field)),
             Usage::Description | Usage::Declaration { .. } => !untyped.is_empty(),
-            Usage::UnknownColumn => true,
+            Usage::UnknownColumn { .. } => true,
         }
+    }
+
+    /// The fields that are times only outside the sample, and that the statement does not name.
+    fn rare_times(&self, sampled: &Schema, scanned: &Schema) -> BTreeSet<String> {
+        let times = |schema: &Schema| match &schema.values {
+            ValueSchema::Objects(fields) => {
+                let times = fields.iter().filter(|(_, it)| it.is_timestamp() || *it == Type::Date);
+                times.map(|(name, _)| name.clone()).collect()
+            }
+            _ => BTreeSet::new(),
+        };
+        let text = match self {
+            Usage::Query { text, .. } | Usage::Declaration { text, .. } | Usage::UnknownColumn { text } => text,
+            Usage::Description => "",
+        };
+        let mut rare = &times(scanned) - &times(sampled);
+        rare.retain(|field| !has_word(text, field));
+        rare
     }
 
     /// Whether the statement can use a column. A word in a string is no name.
@@ -125,7 +145,7 @@ impl Usage {
 
     /// Whether the statement has a `*`, and no header has listed the fields.
     fn expands_unknown_fields(&self, schema: &Schema) -> bool {
-        matches!(self, Usage::Query { has_wildcard: true, .. } | Usage::Declaration { has_wildcard: true })
+        matches!(self, Usage::Query { has_wildcard: true, .. } | Usage::Declaration { has_wildcard: true, .. })
             && !schema.profile.is_described()
     }
 
@@ -182,7 +202,7 @@ impl Usage {
             ));
         }
         let may_lack_fields = match self {
-            Usage::UnknownColumn => true,
+            Usage::UnknownColumn { .. } => true,
             _ => expands && !extent.is_whole && schema.profile.has_varying_fields(),
         };
         if may_lack_fields {
