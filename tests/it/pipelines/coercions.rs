@@ -3,6 +3,7 @@
 use leat_client::ProducerRecord;
 use serde_json::json;
 
+use super::inference::run;
 use super::notices::notices_of;
 use super::{Fixture, expect_rows};
 use crate::harness::{Registry, skip_unless_leat};
@@ -180,5 +181,62 @@ async fn a_conversion_is_exact_or_warns() {
     }
     fixture.execute("CREATE STREAM copied WITH (value_format='JSON') AS SELECT a FROM spans").await;
     assert!(warns(&fixture, "SELECT a % 1000 FROM copied", LOST).await);
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_that_reads_nanoseconds_also_compares_them() {
+    const INEXACT: &str = "only the microseconds count";
+    if skip_unless_leat("a_statement_that_reads_nanoseconds_also_compares_them") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let time = json!({"type": "long", "logicalType": "timestamp-nanos"});
+    let fields = json!([{"name": "id", "type": "int"}, {"name": "a", "type": time}, {"name": "b", "type": time}]);
+    let schema = json!({"type": "record", "name": "Trade", "fields": fields}).to_string();
+    // The ids 1 to 4 have 5, 9, 1 and 5 as `a`, and 5 as `b`.
+    publish(&mut fixture, "trades", ("AVRO", &schema), &[2, 10, 10]).await;
+    let id = Registry::at(fixture.broker.http_addresses()[0]).register("trades-value", "AVRO", &schema);
+    for payload in [[4, 18, 10], [6, 2, 10], [8, 10, 10]] {
+        fixture.produce(ProducerRecord::to("trades").value([&[0], &id.to_be_bytes()[..], &payload].concat())).await;
+    }
+    for (query, expected) in [
+        ("SELECT id, a + 0 FROM trades ORDER BY a DESC LIMIT 1", json!([[2, 9]])),
+        ("SELECT id, a + 0 FROM trades ORDER BY a, id DESC", json!([[3, 1], [4, 5], [1, 5], [2, 9]])),
+        ("SELECT id, a + 0 FROM trades QUALIFY ROW_NUMBER() OVER (ORDER BY a) = 1", json!([[3, 1]])),
+        (
+            "SELECT id, a + 0 FROM trades QUALIFY COUNT(*) OVER (PARTITION BY a) = 1 ORDER BY id",
+            json!([[2, 9], [3, 1]]),
+        ),
+        ("SELECT LAG(a) OVER (ORDER BY a) + 0 FROM trades ORDER BY id LIMIT 2", json!([[1], [5]])),
+        ("SELECT a + 0, COUNT(*) FROM trades GROUP BY a HAVING COUNT(*) > 1 AND MAX(b) = a", json!([[5, 2]])),
+        (
+            "SELECT a + 0, COUNT(*) FROM trades GROUP BY ROLLUP(a) ORDER BY 2, 1",
+            json!([[1, 1], [9, 1], [5, 2], [null, 4]]),
+        ),
+        ("SELECT SUM(a) FROM (SELECT DISTINCT a FROM trades) AS d", json!([[15]])),
+        ("SELECT COUNT(DISTINCT a), MAX_BY(id, a), MIN_BY(id, a), SUM(a) FROM trades", json!([[3, 2, 3, 20]])),
+        ("SELECT ARRAY_AGG(id ORDER BY a, id), SUM(a) FROM trades", json!([[[3, 1, 4, 2], 20]])),
+        ("SELECT id, a + 0, EPOCH_NS(a) FROM trades WHERE a > b", json!([[2, 9, 9]])),
+        ("SELECT id, a + 0 FROM trades WHERE a = (SELECT MIN(a) FROM trades)", json!([[3, 1]])),
+        ("SELECT SUM(a) FROM trades WHERE a IN (SELECT b FROM trades)", json!([[10]])),
+        (
+            "SELECT SUM(a) FROM trades o WHERE NOT EXISTS (SELECT 1 FROM trades i WHERE i.b = o.b AND i.a > o.a)",
+            json!([[9]]),
+        ),
+        ("SELECT COUNT(*), SUM(l.a) FROM trades l JOIN trades r ON l.a = r.a", json!([[6, 30]])),
+        // These have no nanoseconds.
+        ("SELECT SUM(a) FROM trades GROUP BY DATE_TRUNC('microsecond', a)", json!([[20]])),
+        ("SELECT SUM(a) FROM trades GROUP BY TIMESTAMPDIFF(MICROSECOND, a, b), EPOCH_US(a)", json!([[20]])),
+    ] {
+        assert_eq!(run(&mut fixture.sql, query).await, (expected, String::new()), "{query}");
+    }
+    let latest = "CREATE MATERIALIZED VIEW latest AS SELECT id, a + 0 AS n FROM trades ORDER BY a DESC LIMIT 1";
+    assert!(!warns(&fixture, latest, INEXACT).await);
+    expect_rows(&fixture.sql, "SELECT * FROM latest", json!([[2, 9]])).await;
+    // The written key has no nanoseconds, so finer groups would replace each other.
+    let keyed = "CREATE MATERIALIZED VIEW keyed AS SELECT a, SUM(a) AS total FROM trades GROUP BY a";
+    assert!(warns(&fixture, keyed, INEXACT).await);
+    expect_rows(&fixture.sql, "SELECT total FROM keyed", json!([[20]])).await;
     fixture.stop();
 }

@@ -22,6 +22,14 @@ fn names_microsecond(unit: &TypedExpr) -> bool {
     matches!(&unit.expr, Expr::Literal(Value::String(name)) if is_microsecond(name))
 }
 
+/// A time without the nanoseconds that a conversion could still read from its source.
+fn whole_micros(time: &TypedExpr, rules: DialectRules) -> TypedExpr {
+    match rules.has_coercible_columns && time.data_type == TimestampMicros {
+        true => TypedExpr::new(call("TIME_BUCKET_MICROS", [int(1), time.expr.clone(), int(0)]), TimestampMicros),
+        false => time.clone(),
+    }
+}
+
 /// Calls another function with the arguments of a call.
 fn redirect(expr: Expr, name: &str) -> Expr {
     match (expr, time_overload(name)) {
@@ -56,7 +64,7 @@ pub(in crate::compile) fn call_overload(
         ("DATE_TRUNC", [unit, time]) | ("FLOOR" | "CEIL", [time, unit])
             if names_microsecond(unit) && is_temporal(&time.data_type) =>
         {
-            time.clone()
+            whole_micros(time, rules)
         }
         ("TIMESTAMPDIFF", [unit, from, to]) if names_microsecond(unit) => {
             TypedExpr::new(checked(Subtract, micros(to)?, micros(from)?), BigInt)
@@ -140,7 +148,7 @@ pub(super) fn call_by_types(it: &Call<'_>, types: &[Type]) -> Result<Option<Type
             TypedExpr::new(checked(Subtract, it.argument(2, common.clone())?, it.argument(1, common)?), BigInt)
         }
         ("DATE_TRUNC", [_, time]) if names_microsecond(&it.arguments[0]) && is_temporal(time) => {
-            it.arguments[1].clone()
+            whole_micros(&it.arguments[1], it.rules)
         }
         ("STRFTIME", [Type::String, TimestampMicros]) => {
             TypedExpr::new(call("STRFTIME_MICROS", [raw(1), it.pattern(0, true, false)?]), Type::String)

@@ -4,6 +4,7 @@
 
 mod aggregated;
 mod collection;
+mod nanos;
 mod row;
 
 use leat_plan::graph::{
@@ -11,6 +12,7 @@ use leat_plan::graph::{
     Sink, WindowFunction,
 };
 use leat_plan::{Column, ColumnOrigin, Lag, Source};
+use leat_values::expr::Expr;
 use leat_values::value::Type;
 
 use self::aggregated::{finished, variants_of_key};
@@ -44,34 +46,47 @@ enum Slot {
 
 /// Returns notices about the values that have lost their companions.
 pub(crate) fn resolve(graph: &mut Graph, encoded_type: EncodedType<'_>) -> Vec<Notice> {
-    let without =
-        |mut lost: Vec<_>| Some(((0..ATTEMPTS_MAX).find_map(|_| attempt(graph, encoded_type, &mut lost))?, lost));
-    let Some((mut best, mut lost)) = without(Vec::new()) else { return vec![MISSED] };
+    let without = |mut lost: Vec<_>, compares_nanos| {
+        Some(((0..ATTEMPTS_MAX).find_map(|_| attempt(graph, encoded_type, compares_nanos, &mut lost))?, lost))
+    };
+    let Some((mut best, mut lost)) = without(Vec::new(), false) else { return vec![MISSED] };
+    let compares_nanos = best.outcome.reads_nanos.get() && !best.outcome.has_inexact_key.get();
+    if compares_nanos && let Some(refined) = without(lost.clone(), true) {
+        (best, lost) = refined;
+    }
     // Pruning leaves a recursion all its columns, and computing an unused companion could fail.
     for column in best.recursive_columns.clone().into_iter().take(RECURSIVE_COLUMNS_MAX) {
-        if let Some(fewer) = without([&lost[..], &[column]].concat()).filter(|it| it.0.miss_count == best.miss_count) {
+        let fewer = without([&lost[..], &[column]].concat(), compares_nanos);
+        if let Some(fewer) = fewer.filter(|it| it.0.outcome == best.outcome) {
             (best, lost) = fewer;
         }
     }
     if let Some(nodes) = best.nodes {
         graph.nodes = nodes;
     }
-    best.notices.into_iter().chain((best.miss_count > 0).then_some(MISSED)).collect()
+    best.notices.extend((best.outcome.miss_count.get() > 0).then_some(MISSED));
+    best.notices.extend(best.outcome.has_inexact_key.get().then_some(nanos::INEXACT_KEY));
+    best.notices
 }
 
 struct Rewrite {
     /// `None` if no call has found a companion.
     nodes: Option<Vec<Node>>,
     notices: Vec<Notice>,
-    miss_count: usize,
+    outcome: Outcome,
     /// The columns of working tables that have a companion.
     recursive_columns: Vec<(NodeId, usize)>,
 }
 
 /// `lost` has the columns of working tables that get no companion. Returns `None` if it adds to them.
-fn attempt(graph: &Graph, encoded_type: EncodedType<'_>, lost: &mut Vec<(NodeId, usize)>) -> Option<Rewrite> {
-    let mut recursive_columns = Vec::new();
-    let (outcome, mut rewritten, mut notices) = (Outcome::default(), Graph::default(), Vec::new());
+fn attempt(
+    graph: &Graph,
+    encoded_type: EncodedType<'_>,
+    compares_nanos: bool,
+    lost: &mut Vec<(NodeId, usize)>,
+) -> Option<Rewrite> {
+    let outcome = Outcome { compares_nanos, ..Outcome::default() };
+    let (mut rewritten, mut notices, mut recursive_columns) = (Graph::default(), Vec::new(), Vec::new());
     // For each node: its output without the companions, and with them after its own columns.
     let mut outputs: Vec<(NodeId, NodeId, Row<'_>)> = Vec::new();
     for mut node in order::sorted(graph.clone()).nodes {
@@ -99,7 +114,12 @@ fn attempt(graph: &Graph, encoded_type: EncodedType<'_>, lost: &mut Vec<(NodeId,
                 }
                 keep(&mut rewritten, &mut node.inputs[1], &mut rows[1], &needed);
             }
-            NodeKind::Sink(sink) if outcome.has_resolved.get() => notices.extend(unconverted_times(sink, &rows[0])),
+            NodeKind::Sink(sink) if outcome.has_resolved.get() => {
+                notices.extend(unconverted_times(sink, &rows[0]));
+                if outcome.reads_nanos.get() && nanos::truncates_key(sink, &rows[0]) {
+                    outcome.has_inexact_key.set(true);
+                }
+            }
             _ => {}
         }
         let slots =
@@ -129,7 +149,7 @@ fn attempt(graph: &Graph, encoded_type: EncodedType<'_>, lost: &mut Vec<(NodeId,
         outputs.push((without, with, row));
     }
     let nodes = outcome.has_resolved.get().then_some(rewritten.nodes);
-    Some(Rewrite { nodes, notices, miss_count: outcome.miss_count.get(), recursive_columns })
+    Some(Rewrite { nodes, notices, outcome, recursive_columns })
 }
 
 /// Replaces what aggregates have collected by the companions that it stands for.
@@ -191,6 +211,7 @@ fn rewrite(graph: &mut Graph, node: &mut Node, rows: &[Row<'_>], encoded_type: E
         let (first, count) = (rows[0].width, rows[0].companions.len());
         map_references(&mut node.kind, &|_, column| if column < first { column } else { column + count });
     }
+    nanos::refine_keys(node, rows);
     match &mut node.kind {
         NodeKind::Scan(scan) => {
             let mut slots = own(0..width - 1);
@@ -205,7 +226,13 @@ fn rewrite(graph: &mut Graph, node: &mut Node, rows: &[Row<'_>], encoded_type: E
         }
         NodeKind::Calc(calc) => {
             calc.filters.iter_mut().chain(&mut calc.projection).for_each(|expr| rows[0].resolve(expr));
-            [own(0..width), extend(&mut calc.projection, 0, |expr| rows[0].companion(expr))].concat()
+            let mut types = node.columns.iter().map(|it| &it.1);
+            // The difference of two times can also be a number of microseconds.
+            let companion = |expr: &Expr| match (types.next(), expr) {
+                (Some(Type::BigInt), Expr::Arithmetic(..)) => None,
+                _ => rows[0].companion(expr),
+            };
+            [own(0..width), extend(&mut calc.projection, 0, companion)].concat()
         }
         NodeKind::Unnest(unnest) => {
             let element = |&array: &usize| match rows[0].column(array)? {
@@ -245,15 +272,25 @@ fn aggregate(aggregate: &mut Aggregate, row: &Row<'_>, width: usize) -> Vec<Slot
     let end = aggregate.keys.len() + 2 + aggregate.calls.len();
     aggregate.calls.iter_mut().for_each(|call| row.resolve_call(call));
     let mut companions = extend(&mut aggregate.calls, aggregate.keys.len() + 2, |call| row.call(call));
-    for (index, (column, data_type)) in
-        aggregate.keys.iter().enumerate().filter_map(|(index, &key)| Some((index, row.column(key)?)))
-    {
+    let (key_count, refined) = (aggregate.keys.len(), nanos::refine_groups(aggregate, row));
+    let other_keys = aggregate.keys[..key_count].iter().enumerate().filter(|(index, _)| !refined.contains(index));
+    for (index, (column, data_type)) in other_keys.filter_map(|(index, &key)| Some((index, row.column(key)?))) {
         let call = variants_of_key(column, data_type, aggregate.has_changing_input);
         companions.push(Slot::Companion(index, call.result_type.clone()));
         aggregate.calls.push(call);
     }
-    aggregate.having.iter_mut().for_each(|having| row_with(row, end, &companions).resolve(having));
-    [own(0..end), companions, own(end..width)].concat()
+    let further_keys = Vec::from_iter(refined.into_iter().map(|index| Slot::Companion(index, Type::BigInt)));
+    if let Some(having) = &mut aggregate.having {
+        row_with(row, end, &[&companions[..], &further_keys].concat()).resolve(having);
+        // The further keys precede the results.
+        let results_end = end + companions.len();
+        having.map_columns(&|column| match column {
+            _ if column >= results_end => column - results_end + key_count,
+            _ if column >= key_count => column + further_keys.len(),
+            _ => column,
+        });
+    }
+    [own(0..key_count), further_keys, own(key_count..end), companions, own(end..width)].concat()
 }
 
 fn join(join: &mut Join, left: &Row<'_>, right: &Row<'_>) -> Vec<Slot> {
@@ -334,7 +371,9 @@ fn pattern(plan: &mut MatchRecognize, row: &Row<'_>, width: usize) -> Vec<Slot> 
         }
     }
     for variable in &mut plan.variables {
-        if let Some(condition) = variable.condition.as_mut().filter(|it| reads_encoded_field(it)) {
+        if let Some(condition) =
+            variable.condition.as_mut().filter(|it| row.outcome.compares_nanos || reads_encoded_field(it))
+        {
             let count = variable.references.len();
             row_with(row, count, &extend(&mut variable.references, 0, companion)).resolve(condition);
         }

@@ -8,6 +8,7 @@ use leat_values::expr::{Expr, Lambda, LambdaOp, NumericType, Operator};
 use leat_values::value::{Type, Value};
 
 use super::aggregated::{finished, pair_of, unless_null};
+use super::nanos::has_nanos;
 
 /// Starts the field names in the companion of a constructed struct, which has null for the fields without one.
 const PARTIAL_FIELD_PREFIX: &str = "_companion_";
@@ -34,10 +35,16 @@ fn converts(op: &LambdaOp) -> bool {
 }
 
 /// Whether calls have found a companion.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 pub(super) struct Outcome {
     pub(super) has_resolved: Cell<bool>,
     pub(super) miss_count: Cell<usize>,
+    /// One of those companions has nanoseconds.
+    pub(super) reads_nanos: Cell<bool>,
+    /// Whether [keys and comparisons](super::nanos) take nanoseconds, and how many have found them.
+    pub(super) compares_nanos: bool,
+    pub(super) nanos_count: Cell<usize>,
+    pub(super) has_inexact_key: Cell<bool>,
 }
 
 /// `width` columns, followed by companions.
@@ -81,11 +88,13 @@ impl<'a> Row<'a> {
                 *expr = converted;
                 return self.outcome.has_resolved.set(true);
             }
-            let Some((companion, _)) = found else { return self.outcome.miss_count.update(|count| count + 1) };
+            let Some((companion, data_type)) = found else { return self.outcome.miss_count.update(|count| count + 1) };
             *expr = companion;
+            self.outcome.reads_nanos.update(|reads| reads || has_nanos(&data_type));
             return self.outcome.has_resolved.set(true);
         }
         expr.for_each_child_mut(&mut |child| self.resolve(child));
+        self.refine(expr);
         if matches!(expr, Expr::Lambda(lambda) if converts(&lambda.op)) {
             self.resolve_lambda(expr);
         }
@@ -114,6 +123,7 @@ impl<'a> Row<'a> {
 
     pub(super) fn resolve_call(&self, call: &mut AggregateCall) {
         call.argument.iter_mut().chain(&mut call.filter).for_each(|expr| self.resolve(expr));
+        self.refine_call(call);
     }
 
     pub(super) fn companion(&self, expr: &Expr) -> Option<(Expr, Type)> {
