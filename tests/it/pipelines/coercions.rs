@@ -225,18 +225,65 @@ async fn a_statement_that_reads_nanoseconds_also_compares_them() {
             json!([[9]]),
         ),
         ("SELECT COUNT(*), SUM(l.a) FROM trades l JOIN trades r ON l.a = r.a", json!([[6, 30]])),
+        ("SELECT COUNT(DISTINCT a, b), SUM(a) FROM trades", json!([[3, 20]])),
+        ("SELECT SUM(a) FROM trades WHERE a IN (b, NULL)", json!([[10]])),
+        (
+            "SELECT x + 0 FROM (SELECT a + INTERVAL '1' SECOND AS x FROM trades WHERE a > b) AS s",
+            json!([[1_000_000_009]]),
+        ),
         // These have no nanoseconds.
         ("SELECT SUM(a) FROM trades GROUP BY DATE_TRUNC('microsecond', a)", json!([[20]])),
-        ("SELECT SUM(a) FROM trades GROUP BY TIMESTAMPDIFF(MICROSECOND, a, b), EPOCH_US(a)", json!([[20]])),
+        (
+            "SELECT SUM(a) FROM trades GROUP BY TIMESTAMPDIFF(MICROSECOND, TIMESTAMP '1970-01-01 00:00:00', a), EPOCH_US(a)",
+            json!([[20]]),
+        ),
     ] {
         assert_eq!(run(&mut fixture.sql, query).await, (expected, String::new()), "{query}");
     }
+    let query = "SELECT YEAR(ANY_VALUE(IF(id < 0, NULL, STRUCT(x := a, y := id)))->x), SUM(a) FROM trades";
+    assert_eq!(run(&mut fixture.sql, query).await.0, json!([[1970, 20]]));
+    let query = "SELECT SUM(a) FROM trades WHERE a + INTERVAL '200000' DAY > b";
+    assert_eq!(run(&mut fixture.sql, query).await.0, json!([[20]]));
+    // Finer groups on one side of a join would repeat the rows of the other.
+    for (query, expected) in [
+        (
+            "SELECT SUM(a) FROM (SELECT a, DATE_TRUNC('second', a) IN (SELECT a FROM trades) AS x FROM trades) AS s WHERE x",
+            20,
+        ),
+        ("SELECT SUM(s->x) FROM (SELECT DISTINCT STRUCT(x := b, y := 1) AS s FROM trades) AS d", 5),
+    ] {
+        assert_eq!(run(&mut fixture.sql, query).await.0, json!([[expected]]), "{query}");
+        assert!(warns(&fixture, query, INEXACT).await, "{query}");
+    }
+    // A struct's other integers and times are no nanoseconds. Its fields are 1,007, 1 and 2.
+    let micros = json!({"type": "long", "logicalType": "timestamp-micros"});
+    let fields = json!([{"name": "x", "type": time}, {"name": "u", "type": micros}, {"name": "y", "type": "long"}]);
+    let inner = json!({"type": "record", "name": "Inner", "fields": fields});
+    let schema = json!({"type": "record", "name": "Outer", "fields": [{"name": "s", "type": inner}]});
+    publish(&mut fixture, "nested", ("AVRO", &schema.to_string()), &[0xde, 0x0f, 2, 4]).await;
+    let query = "SELECT s->x + 0, EPOCH_NS(s->u) FROM nested WHERE s->u = s->x AND s->y - 1 < s->y";
+    assert_eq!(run(&mut fixture.sql, query).await, (json!([[1_007, 1_000]]), String::new()));
+
     let latest = "CREATE MATERIALIZED VIEW latest AS SELECT id, a + 0 AS n FROM trades ORDER BY a DESC LIMIT 1";
     assert!(!warns(&fixture, latest, INEXACT).await);
     expect_rows(&fixture.sql, "SELECT * FROM latest", json!([[2, 9]])).await;
+    for (name, statement) in [
+        ("unique_times", "MATERIALIZED VIEW $ AS SELECT a + 0 AS n FROM (SELECT DISTINCT a FROM trades) AS d"),
+        (
+            "rekeyed",
+            "STREAM $ AS SELECT k, a + 0 AS n FROM (SELECT DISTINCT id * 0 AS k, a FROM trades) AS d PARTITION BY k",
+        ),
+    ] {
+        fixture.execute(&format!("CREATE {}", statement.replace('$', name))).await;
+        expect_rows(&fixture.sql, &format!("SELECT n FROM {name}"), json!([[1], [5], [9]])).await;
+    }
     // The written key has no nanoseconds, so finer groups would replace each other.
     let keyed = "CREATE MATERIALIZED VIEW keyed AS SELECT a, SUM(a) AS total FROM trades GROUP BY a";
     assert!(warns(&fixture, keyed, INEXACT).await);
     expect_rows(&fixture.sql, "SELECT total FROM keyed", json!([[20]])).await;
+    fixture.execute("CREATE TABLE target (k STRING PRIMARY KEY, total BIGINT)").await;
+    let insert = "INSERT INTO target SELECT CAST(a AS STRING), SUM(a % 10) FROM trades GROUP BY a";
+    assert!(warns(&fixture, insert, INEXACT).await);
+    expect_rows(&fixture.sql, "SELECT total FROM target", json!([[20]])).await;
     fixture.stop();
 }

@@ -37,7 +37,7 @@ async fn error_of(sql: &mut Sql, text: &str) -> String {
     sql.execute(text).await.expect_err(text).to_string()
 }
 
-async fn send_all(producer: &Producer, records: impl IntoIterator<Item = ProducerRecord>) {
+pub(super) async fn send_all(producer: &Producer, records: impl IntoIterator<Item = ProducerRecord>) {
     let mut deliveries = Vec::new();
     for record in records {
         deliveries.push(producer.send(record).await.expect("buffer space"));
@@ -684,7 +684,7 @@ async fn every_statement_gets_the_same_types_of_a_small_topic() {
     records.insert(0, ProducerRecord::to("notes").value(r#"{"padding":"","note":null}"#));
     fixture.fill("notes", &[]).await;
     send_all(&fixture.producer, records).await;
-    fixture.execute("CREATE VIEW noted AS SELECT padding, note FROM notes").await;
+    fixture.execute("CREATE VIEW noted AS SELECT padding, note, 'due' AS label FROM notes").await;
     for source in ["noted", "notes"] {
         let query = windows.replace("sales", source).replace("COUNT(*)", "COUNT(*) + COUNT(note)");
         assert_eq!(run(&mut fixture.sql, &query).await.0, json!([[4_002]]), "{query}");

@@ -107,19 +107,14 @@ impl Usage {
             Usage::Description => "",
         };
         let mut rare = &times(scanned) - &times(sampled);
-        rare.retain(|field| !has_word(text, field));
+        rare.retain(|field| !has_name(text, field));
         rare
     }
 
     /// Whether the statement can use a column. A word in a string is no name.
     pub(super) fn names(&self, column: &str) -> bool {
         match self {
-            Usage::Query { text, has_wildcard: false, .. } => {
-                column.contains('\'')
-                    || text.contains("--")
-                    || text.contains("/*")
-                    || text.split('\'').step_by(2).any(|code| has_word(code, column))
-            }
+            Usage::Query { text, has_wildcard: false, .. } => column.contains('\'') || has_name(text, column),
             _ => true,
         }
     }
@@ -222,6 +217,14 @@ impl Usage {
 pub(super) struct InferredSchema {
     pub(super) schema: Schema,
     pub(super) notices: Vec<Notice>,
+}
+
+/// Whether a word occurs outside the strings of a statement. A comment can hide where those are.
+fn has_name(text: &str, name: &str) -> bool {
+    match text.contains("--") || text.contains("/*") || name.contains('\'') {
+        true => has_word(text, name),
+        false => text.split('\'').step_by(2).any(|code| has_word(code, name)),
+    }
 }
 
 /// Whether a `*` stands for columns, unlike that of a product or of `COUNT(*)`.

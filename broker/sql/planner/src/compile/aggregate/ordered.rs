@@ -158,7 +158,10 @@ impl CallCompiler<'_> {
     /// `ANY_VALUE` is the least value, which is the same in a batch query and in a pipeline.
     pub(super) fn any_value(&mut self) -> Result<AggregateCall, Error> {
         let [value] = self.exact_arguments("value")?;
-        if self.syntax.order.is_empty() {
+        // The optimizer would take the first fields of a constructed struct for sort keys, and may replace those.
+        let is_constructed =
+            matches!((&value.expr, &value.data_type), (Expr::Struct(_) | Expr::Case(..), Type::Struct(_)));
+        if self.syntax.order.is_empty() && !(is_constructed && self.scope.rules.has_coercible_columns) {
             return Ok(new_call(Function::Min, value.clone(), value.data_type));
         }
         let row = unless_null(vec![value.expr.clone()], sortable_row(self.sort_keys()?, value));

@@ -77,13 +77,17 @@ pub(in crate::compile) fn assigned(value: TypedExpr, hint: &Hint, to: &Type) -> 
     convert(&value, hint, Some(to), &|it| it.suits_target()).unwrap_or(value)
 }
 
-/// The type to read a column's field with, if its value lacks something that a coercion needs.
-pub(in crate::compile) fn encoded_type(column: &DefinitionColumn) -> Option<Type> {
+/// The type to read a column's field with, if its value lacks something that a coercion needs. The second
+/// type has times in place of nanoseconds.
+pub(in crate::compile) fn encoded_type(column: &DefinitionColumn) -> Option<[Type; 2]> {
     column.coercions.first()?;
     let value = TypedExpr::new(Expr::Column(0), column.data_type.clone());
-    let converted =
-        convert(&value, &Hint::of_column(column), None, &|it| it.coercion.is_preferred && !it.coercion.is_copied)?;
-    reads_encoded_field(&converted.expr).then_some(converted.data_type)
+    let (hint, applies) =
+        (Hint::of_column(column), |it: &Scalar<'_>| it.coercion.is_preferred && !it.coercion.is_copied);
+    let converted = convert(&value, &hint, None, &applies).filter(|it| reads_encoded_field(&it.expr))?;
+    let is_nanos = |it: &Scalar<'_>| matches!(it.coercion.conversion, Conversion::Count(Unit { is_nanos: true, .. }));
+    let without_nanos = convert(&value, &hint, None, &|it| applies(it) && !is_nanos(it)).unwrap_or(value);
+    Some([converted.data_type, without_nanos.data_type])
 }
 
 /// Whether the value stands for records without fields, which release 0.3.0 left out.

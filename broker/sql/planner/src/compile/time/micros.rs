@@ -24,10 +24,13 @@ fn names_microsecond(unit: &TypedExpr) -> bool {
 
 /// A time without the nanoseconds that a conversion could still read from its source.
 fn whole_micros(time: &TypedExpr, rules: DialectRules) -> TypedExpr {
-    match rules.has_coercible_columns && time.data_type == TimestampMicros {
-        true => TypedExpr::new(call("TIME_BUCKET_MICROS", [int(1), time.expr.clone(), int(0)]), TimestampMicros),
-        false => time.clone(),
-    }
+    let expr = match time.data_type {
+        _ if !rules.has_coercible_columns => time.expr.clone(),
+        TimestampMicros => call("TIME_BUCKET_MICROS", [int(1), time.expr.clone(), int(0)]),
+        TimeMicros => checked(Divide, time.expr.clone(), int(1)),
+        _ => time.expr.clone(),
+    };
+    TypedExpr::new(expr, time.data_type.clone())
 }
 
 /// Calls another function with the arguments of a call.

@@ -16,8 +16,9 @@ use leat_values::expr::Expr;
 use leat_values::value::Type;
 
 use self::aggregated::{finished, variants_of_key};
+use self::nanos::Precision;
 pub(crate) use self::row::reads_encoded_field;
-use self::row::{Outcome, Row};
+use self::row::{Outcome, Row, shifted_time};
 use super::expressions::{map_references, passed_columns, push_columns, push_selection};
 use super::order;
 use crate::notice::{Code, Notice};
@@ -34,8 +35,8 @@ const MISSED: Notice = Notice::constant(
      is in UTC, and its fields are null. Convert it where the source is read.",
 );
 
-/// The type of a scanned column's companion.
-type EncodedType<'a> = &'a dyn Fn(&Source, &Column) -> Option<Type>;
+/// The type of a scanned column's companion, and the same with times in place of nanoseconds.
+type EncodedType<'a> = &'a dyn Fn(&Source, &Column) -> Option<[Type; 2]>;
 
 /// An output column of a rewritten node, by the position that its column had before.
 #[derive(Clone)]
@@ -46,17 +47,24 @@ enum Slot {
 
 /// Returns notices about the values that have lost their companions.
 pub(crate) fn resolve(graph: &mut Graph, encoded_type: EncodedType<'_>) -> Vec<Notice> {
-    let without = |mut lost: Vec<_>, compares_nanos| {
-        Some(((0..ATTEMPTS_MAX).find_map(|_| attempt(graph, encoded_type, compares_nanos, &mut lost))?, lost))
+    let without = |mut lost: Vec<_>, mode| {
+        Some(((0..ATTEMPTS_MAX).find_map(|_| attempt(graph, encoded_type, mode, &mut lost))?, lost))
     };
-    let Some((mut best, mut lost)) = without(Vec::new(), false) else { return vec![MISSED] };
-    let compares_nanos = best.outcome.reads_nanos.get() && !best.outcome.has_inexact_key.get();
-    if compares_nanos && let Some(refined) = without(lost.clone(), true) {
-        (best, lost) = refined;
+    let Some((mut best, mut lost)) = without(Vec::new(), (Precision::Nowhere, true)) else { return vec![MISSED] };
+    let mut is_inexact = best.outcome.reads_nanos.get();
+    if is_inexact {
+        // Shifted times keep their nanoseconds only if a conversion needs them, since those can overflow.
+        let modes = [Precision::Everywhere, Precision::Orders].into_iter().flat_map(|it| [(it, false), (it, true)]);
+        let is_valid = |it: &Outcome| {
+            it.miss_count <= best.outcome.miss_count && (it.precision == Precision::Orders || !it.has_mixed_keys.get())
+        };
+        if let Some(refined) = modes.filter_map(|mode| without(lost.clone(), mode)).find(|it| is_valid(&it.0.outcome)) {
+            ((best, lost), is_inexact) = (refined, false);
+        }
     }
     // Pruning leaves a recursion all its columns, and computing an unused companion could fail.
     for column in best.recursive_columns.clone().into_iter().take(RECURSIVE_COLUMNS_MAX) {
-        let fewer = without([&lost[..], &[column]].concat(), compares_nanos);
+        let fewer = without([&lost[..], &[column]].concat(), (best.outcome.precision, best.outcome.keeps_shifts));
         if let Some(fewer) = fewer.filter(|it| it.0.outcome == best.outcome) {
             (best, lost) = fewer;
         }
@@ -65,7 +73,7 @@ pub(crate) fn resolve(graph: &mut Graph, encoded_type: EncodedType<'_>) -> Vec<N
         graph.nodes = nodes;
     }
     best.notices.extend((best.outcome.miss_count.get() > 0).then_some(MISSED));
-    best.notices.extend(best.outcome.has_inexact_key.get().then_some(nanos::INEXACT_KEY));
+    best.notices.extend((is_inexact || best.outcome.has_inexact_key.get()).then_some(nanos::INEXACT_KEY));
     best.notices
 }
 
@@ -82,10 +90,10 @@ struct Rewrite {
 fn attempt(
     graph: &Graph,
     encoded_type: EncodedType<'_>,
-    compares_nanos: bool,
+    (precision, keeps_shifts): (Precision, bool),
     lost: &mut Vec<(NodeId, usize)>,
 ) -> Option<Rewrite> {
-    let outcome = Outcome { compares_nanos, ..Outcome::default() };
+    let outcome = Outcome { precision, keeps_shifts, ..Outcome::default() };
     let (mut rewritten, mut notices, mut recursive_columns) = (Graph::default(), Vec::new(), Vec::new());
     // For each node: its output without the companions, and with them after its own columns.
     let mut outputs: Vec<(NodeId, NodeId, Row<'_>)> = Vec::new();
@@ -114,16 +122,19 @@ fn attempt(
                 }
                 keep(&mut rewritten, &mut node.inputs[1], &mut rows[1], &needed);
             }
-            NodeKind::Sink(sink) if outcome.has_resolved.get() => {
-                notices.extend(unconverted_times(sink, &rows[0]));
-                if outcome.reads_nanos.get() && nanos::truncates_key(sink, &rows[0]) {
-                    outcome.has_inexact_key.set(true);
-                }
-            }
+            NodeKind::Sink(sink) if outcome.has_resolved.get() => notices.extend(unconverted_times(sink, &rows[0])),
             _ => {}
         }
-        let slots =
-            if carries { rewrite(&mut rewritten, &mut node, &rows, encoded_type) } else { own(0..node.columns.len()) };
+        if let NodeKind::Sink(sink) = &node.kind
+            && outcome.has_finer_groups.get()
+            && !nanos::keeps_groups_apart(&rewritten, node.inputs[0], sink)
+        {
+            outcome.has_mixed_keys.set(true);
+        }
+        let slots = match carries {
+            true => rewrite(&mut rewritten, &mut node, &rows, encoded_type, &outcome),
+            false => own(0..node.columns.len()),
+        };
         let (width, is_root) = (node.columns.len(), matches!(node.kind, NodeKind::Sink(_) | NodeKind::Collect));
         let (mut row, mut order, mut columns) = (Row::new(width, &outcome), vec![0; width], Vec::new());
         for (position, slot) in slots.into_iter().enumerate() {
@@ -205,7 +216,13 @@ fn keep(graph: &mut Graph, input: &mut NodeId, row: &mut Row<'_>, kept: &[(usize
 }
 
 /// Resolves the calls in a node, and lets it emit companions. Returns its new output columns.
-fn rewrite(graph: &mut Graph, node: &mut Node, rows: &[Row<'_>], encoded_type: EncodedType<'_>) -> Vec<Slot> {
+fn rewrite(
+    graph: &mut Graph,
+    node: &mut Node,
+    rows: &[Row<'_>],
+    encoded_type: EncodedType<'_>,
+    outcome: &Outcome,
+) -> Vec<Slot> {
     let width = node.columns.len();
     if matches!(node.kind, NodeKind::MatchRecognize(_)) {
         let (first, count) = (rows[0].width, rows[0].companions.len());
@@ -216,7 +233,8 @@ fn rewrite(graph: &mut Graph, node: &mut Node, rows: &[Row<'_>], encoded_type: E
         NodeKind::Scan(scan) => {
             let mut slots = own(0..width - 1);
             for (index, column) in scan.source.columns.clone().into_iter().enumerate() {
-                if let Some(data_type) = encoded_type(&scan.source, &column) {
+                if let Some([data_type, without_nanos]) = encoded_type(&scan.source, &column) {
+                    nanos::add_integer_fields(&data_type, &without_nanos, &mut outcome.integer_fields.borrow_mut());
                     slots.push(Slot::Companion(index, data_type.clone()));
                     let origin = ColumnOrigin::Encoded(column.origin.into());
                     scan.source.columns.push(Column { name: column.name, data_type, origin });
@@ -227,10 +245,10 @@ fn rewrite(graph: &mut Graph, node: &mut Node, rows: &[Row<'_>], encoded_type: E
         NodeKind::Calc(calc) => {
             calc.filters.iter_mut().chain(&mut calc.projection).for_each(|expr| rows[0].resolve(expr));
             let mut types = node.columns.iter().map(|it| &it.1);
-            // The difference of two times can also be a number of microseconds.
-            let companion = |expr: &Expr| match (types.next(), expr) {
-                (Some(Type::BigInt), Expr::Arithmetic(..)) => None,
-                _ => rows[0].companion(expr),
+            let companion = |expr: &Expr| {
+                // The difference of two times can also be a number of microseconds.
+                let is_time = types.next() != Some(&Type::BigInt);
+                (shifted_time(expr).is_none() || (is_time && outcome.keeps_shifts)).then(|| rows[0].companion(expr))?
             };
             [own(0..width), extend(&mut calc.projection, 0, companion)].concat()
         }
@@ -272,8 +290,13 @@ fn aggregate(aggregate: &mut Aggregate, row: &Row<'_>, width: usize) -> Vec<Slot
     let end = aggregate.keys.len() + 2 + aggregate.calls.len();
     aggregate.calls.iter_mut().for_each(|call| row.resolve_call(call));
     let mut companions = extend(&mut aggregate.calls, aggregate.keys.len() + 2, |call| row.call(call));
-    let (key_count, refined) = (aggregate.keys.len(), nanos::refine_groups(aggregate, row));
-    let other_keys = aggregate.keys[..key_count].iter().enumerate().filter(|(index, _)| !refined.contains(index));
+    let (key_count, refined) = (aggregate.keys.len(), row.refine_partition(&mut aggregate.keys));
+    // A call would make the results of such a `DISTINCT` change, which the operators after it do not expect.
+    let is_append_only = aggregate.calls.is_empty()
+        && aggregate.window.is_none()
+        && !(aggregate.is_batch || aggregate.has_changing_input);
+    let keys = aggregate.keys[..key_count].iter().enumerate();
+    let other_keys = keys.filter(|(index, _)| !is_append_only && !refined.contains(index));
     for (index, (column, data_type)) in other_keys.filter_map(|(index, &key)| Some((index, row.column(key)?))) {
         let call = variants_of_key(column, data_type, aggregate.has_changing_input);
         companions.push(Slot::Companion(index, call.result_type.clone()));
@@ -371,8 +394,10 @@ fn pattern(plan: &mut MatchRecognize, row: &Row<'_>, width: usize) -> Vec<Slot> 
         }
     }
     for variable in &mut plan.variables {
-        if let Some(condition) =
-            variable.condition.as_mut().filter(|it| row.outcome.compares_nanos || reads_encoded_field(it))
+        if let Some(condition) = variable
+            .condition
+            .as_mut()
+            .filter(|it| row.outcome.precision != Precision::Nowhere || reads_encoded_field(it))
         {
             let count = variable.references.len();
             row_with(row, count, &extend(&mut variable.references, 0, companion)).resolve(condition);

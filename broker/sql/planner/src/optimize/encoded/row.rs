@@ -1,6 +1,6 @@
 //! The companions of the expressions over one row. A value has one as long as it is only moved or chosen.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use leat_plan::{AggregateCall, Function};
 use leat_values::expr::function::{ENCODED_FIELD, Returns};
@@ -8,7 +8,7 @@ use leat_values::expr::{Expr, Lambda, LambdaOp, NumericType, Operator};
 use leat_values::value::{Type, Value};
 
 use super::aggregated::{finished, pair_of, unless_null};
-use super::nanos::has_nanos;
+use super::nanos::{Precision, has_nanos};
 
 /// Starts the field names in the companion of a constructed struct, which has null for the fields without one.
 const PARTIAL_FIELD_PREFIX: &str = "_companion_";
@@ -39,12 +39,19 @@ fn converts(op: &LambdaOp) -> bool {
 pub(super) struct Outcome {
     pub(super) has_resolved: Cell<bool>,
     pub(super) miss_count: Cell<usize>,
-    /// One of those companions has nanoseconds.
+    /// One of the calls asks for nanoseconds.
     pub(super) reads_nanos: Cell<bool>,
-    /// Whether [keys and comparisons](super::nanos) take nanoseconds, and how many have found them.
-    pub(super) compares_nanos: bool,
+    pub(super) precision: Precision,
+    /// Whether a column with a shifted time has a companion.
+    pub(super) keeps_shifts: bool,
+    /// See [`add_integer_fields`](super::nanos::add_integer_fields).
+    pub(super) integer_fields: RefCell<Vec<(Type, usize, bool)>>,
+    /// How many keys, orders and operands have nanoseconds, and whether one of them cannot use those.
     pub(super) nanos_count: Cell<usize>,
     pub(super) has_inexact_key: Cell<bool>,
+    /// Whether groups are split by nanoseconds, and whether only some keys could be.
+    pub(super) has_finer_groups: Cell<bool>,
+    pub(super) has_mixed_keys: Cell<bool>,
 }
 
 /// `width` columns, followed by companions.
@@ -88,9 +95,10 @@ impl<'a> Row<'a> {
                 *expr = converted;
                 return self.outcome.has_resolved.set(true);
             }
-            let Some((companion, data_type)) = found else { return self.outcome.miss_count.update(|count| count + 1) };
+            let is_nanos = found.as_ref().map_or(name.as_str() == Some("BIGINT"), |it| has_nanos(&it.1));
+            self.outcome.reads_nanos.update(|reads| reads || is_nanos);
+            let Some((companion, _)) = found else { return self.outcome.miss_count.update(|count| count + 1) };
             *expr = companion;
-            self.outcome.reads_nanos.update(|reads| reads || has_nanos(&data_type));
             return self.outcome.has_resolved.set(true);
         }
         expr.for_each_child_mut(&mut |child| self.resolve(child));
@@ -170,6 +178,8 @@ impl<'a> Row<'a> {
             }
             Expr::OrNull(operand) => self.replace(operand),
             Expr::Field(operand, index) => match self.replace(operand)? {
+                // No conversion asks for them, and a comparison would take them for nanoseconds.
+                fields if self.is_plain_field(&fields, *index) => None,
                 Type::Struct(fields) => fields.into_iter().nth(*index).map(|it| it.1),
                 _ => None,
             },
@@ -199,6 +209,15 @@ impl<'a> Row<'a> {
             },
             _ => None,
         }
+    }
+
+    fn is_plain_field(&self, fields: &Type, index: usize) -> bool {
+        let known = self.outcome.integer_fields.borrow();
+        let has = |is_nanos| known.iter().any(|it| (&it.0, it.1, it.2) == (fields, index, is_nanos));
+        let is_plain = self.outcome.precision != Precision::Nowhere && has(false);
+        // The structs of two sources can have the same type.
+        self.outcome.has_inexact_key.update(|inexact| inexact || (is_plain && has(true)));
+        is_plain
     }
 
     /// What the microseconds of a sum of times and intervals lack. An integer can pass for one, but nothing
@@ -295,7 +314,7 @@ fn nanos_of(micros: &Expr) -> Expr {
 }
 
 /// The operand of an expression that can be a step in adding an interval to a time.
-fn shifted_time(expr: &Expr) -> Option<&Expr> {
+pub(super) fn shifted_time(expr: &Expr) -> Option<&Expr> {
     match expr {
         Expr::Arithmetic(Operator::Add | Operator::Subtract, _, time, _) => Some(time),
         Expr::Cast { operand, from, to, .. } if from.is_micros() && to.is_micros() => Some(operand),
