@@ -67,6 +67,31 @@ async fn a_cycle_that_only_a_name_closes_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replacement_cannot_read_what_it_replaces() {
+    if skip_unless_leat("a_replacement_cannot_read_what_it_replaces") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    fixture.sql.set("wait", "60 s");
+    let script = "CREATE TABLE numbers (a INT); INSERT INTO numbers VALUES (1), (2);
+        CREATE TABLE t AS SELECT a, COUNT(*) AS n FROM numbers GROUP BY a; CREATE VIEW v AS SELECT a FROM numbers;
+        CREATE TABLE same (a INT PRIMARY KEY, n BIGINT) WITH (kafka_topic='t', format='JSON');";
+    fixture.execute(script).await;
+    for text in [
+        "CREATE OR REPLACE TABLE t AS SELECT * FROM t WHERE a > 1 START FROM EARLIEST",
+        "CREATE OR REPLACE TABLE t AS SELECT * FROM same WHERE a > 1 START FROM EARLIEST",
+        "CREATE OR REPLACE VIEW v AS SELECT * FROM v WHERE a > 1",
+    ] {
+        assert_refused(&mut fixture, text, "cannot be replaced by a query that reads").await;
+    }
+    fixture.execute("CREATE OR REPLACE VIEW v AS WITH v AS (SELECT a FROM numbers) SELECT a FROM v").await;
+    for name in ["t", "v"] {
+        assert_eq!(fixture.rows(&format!("SELECT a FROM {name}")).await.len(), 2);
+    }
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replacement_deletes_only_the_rows_of_its_table() {
     if skip_unless_leat("a_replacement_deletes_only_the_rows_of_its_table") {
         return;

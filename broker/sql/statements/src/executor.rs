@@ -186,6 +186,7 @@ impl Executor<'_> {
         let (pipelines, out, catalog, action) = (self.pipelines, self.out, &plan.catalog, &plan.compiled.action);
         self.authorizer.authorize(catalog, action)?;
         connectors::check(pipelines, catalog, action)?;
+        ownership::check_reads_others(catalog, statement, action)?;
         if let Some(definition) = leat_sql_catalog::names::new_definition(action) {
             out.send_notices(Vec::from_iter(boxed(ownership::check(pipelines, statement, action)).await?)).await?;
             boxed(infer::stored_streams::release_name(pipelines, &definition.name)).await?;

@@ -7,7 +7,7 @@ use leat_planner::compile::{Action, Corrections, Definition};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Statement, StatementKind};
 use leat_sql_catalog::{feeds, types_of};
-use leat_sql_runtime::{CatalogEntry, Pipelines};
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
 use super::{Failure, topic_rows};
 
@@ -43,6 +43,25 @@ pub(super) async fn check(
             ),
         )
     }))
+}
+
+/// Refuses a view or a restarted table that reads the definition which it replaces. That is gone before the
+/// query runs, and so are the rows of a table.
+pub(super) fn check_reads_others(catalog: &Catalog, statement: &Statement, action: &Action) -> Result<(), Failure> {
+    let (name, has_only_own_topic) = match action {
+        Action::DefineView { definition, replaces: true, .. } => (&definition.name, false),
+        Action::Create { definition, plan, replaces: true, has_start_position: true, .. } if plan.output().is_table => {
+            (&definition.name, plan.sources().all(|source| source.topic == plan.output().topic))
+        }
+        _ => return Ok(()),
+    };
+    let mut sources = statement.kind.used_source_names().into_iter().filter_map(|it| catalog.definitions.find(it));
+    let reads_itself = has_only_own_topic || sources.any(|it| it.name == *name);
+    if !reads_itself || catalog.visible().all(|it| it.statement.name != *name) {
+        return Ok(());
+    }
+    let message = format!("{name} cannot be replaced by a query that reads {name}: give the query another name");
+    Err(Failure::new(ErrorKind::Invalid, message))
 }
 
 /// Refuses a pipeline whose results would come back to it through the topic of its name.
