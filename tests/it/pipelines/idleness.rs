@@ -60,6 +60,18 @@ async fn a_source_is_not_idle_while_any_pipeline_that_feeds_it_is_paused() {
         FROM TABLE(TUMBLE(TABLE arrivals, DESCRIPTOR(pt), INTERVAL '1' SECOND)) GROUP BY window_start, window_end";
     fixture.execute(script).await;
     expect_rows(&fixture.sql, "SET 'dialect' = 'standard'; SELECT SUM(n) FROM arrived", json!([[2]])).await;
+
+    // The ticks of such a reader do not make the source idle for the one that waits.
+    let script = "CREATE TABLE hops AS SELECT window_start, COUNT(*) AS n
+        FROM TABLE(HOP(TABLE arrivals, DESCRIPTOR(pt), INTERVAL '1' SECOND, INTERVAL '60' SECOND))
+        GROUP BY window_start, window_end";
+    fixture.execute(script).await;
+    for topic in ["merged", "raw"] {
+        send_at(&fixture, (topic, 0), 3_600).await;
+    }
+    tokio::time::sleep(4 * IDLE_WAIT).await;
+    fixture.execute("RESUME valid").await;
+    expect_rows(&fixture.sql, "SELECT n FROM counts", json!([[2], [2]])).await;
     fixture.stop();
 }
 

@@ -60,7 +60,8 @@ async fn a_rescaled_table_has_each_row_in_the_partition_of_its_key_for_all_reade
     fixture.execute(&format!("{EVENTS} {}; {} {}", counts("counts", 2), reader("older"), insert_each_key(9_000))).await;
     expect_rows(&fixture.sql, "SELECT n, c FROM older;", json!([[1, KEYS]])).await;
     fixture.execute(&counts("counts", 5)).await;
-    assert_eq!(partitions_of(&mut fixture.sql, "counts-partials").await, [5]);
+    // The sequencer has the sixth.
+    assert_eq!(partitions_of(&mut fixture.sql, "counts-partials").await, [6]);
     assert!(partitions_of(&mut fixture.sql, "counts-savepoint").await.is_empty());
     read(&fixture.broker.bootstrap(), "counts", |records| {
         let newest = BTreeMap::from_iter(records.iter().map(|it| ((it.partition, &it.key), it)));

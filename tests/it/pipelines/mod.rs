@@ -10,6 +10,7 @@ mod compacted;
 mod completeness;
 mod counts;
 mod current_time;
+mod cuts;
 mod cycles;
 mod definitions;
 mod dialects;

@@ -57,7 +57,7 @@ async fn a_rejected_pipeline_leaves_no_topics() {
         (format!("CREATE TABLE t WITH (kafka_topic='{}') AS {two_stages};", "x".repeat(245)), "-partials"),
         (
             format!("CREATE TABLE t WITH (partitions=6000) AS {two_stages};"),
-            "12000 internal partitions, more than the maximum of 10000",
+            "12001 internal partitions, more than the maximum of 10000",
         ),
         ("INSERT INTO votes SELECT who FROM votes UNION ALL SELECT who FROM votes;".to_owned(), "its own output"),
     ] {

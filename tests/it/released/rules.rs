@@ -2,6 +2,7 @@
 //! even at the current feature level.
 
 use leat_client::sql::Sql;
+use leat_tests::wait::wait_until_async;
 use serde_json::json;
 
 use super::archive::{self, Transcript};
@@ -49,7 +50,14 @@ pub(super) async fn check(release: &str) {
     const TOTALS: &str = "TABLE totals AS SELECT item, SUM(price) AS total FROM sales GROUP BY item EMIT CHANGES";
     sql.execute(&format!("CREATE OR REPLACE {TOTALS};")).await.expect("the same again");
     assert_eq!(rules(&endpoints, "totals").await, stored_rules);
-    sql.execute("UPGRADE totals;").await.expect("an upgrade");
+    let vase =
+        async || contents::rows(&endpoints, "SELECT total FROM totals WHERE item = 'vase';").await[0][0].as_i64();
+    let (before, response) = (vase().await, sql.execute("UPGRADE totals;").await.expect("an upgrade").concat());
+    if release == "b78a4722" {
+        assert!(response.contains("whole cuts"), "{response}");
+        sql.execute("INSERT INTO sales (item, price, at) VALUES ('vase', 1000, 0);").await.expect("a row");
+        wait_until_async("the total continues", async || vase().await == before.map(|total| total + 1_000)).await;
+    }
     assert_eq!(rules(&endpoints, "totals").await, upgraded_rules);
     let other = TOTALS.replace("totals", "others");
     sql.execute(&format!("CREATE {other};")).await.expect("another pipeline");

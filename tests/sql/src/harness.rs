@@ -67,6 +67,8 @@ pub struct Harness {
     pub(crate) schedule: Option<Schedule>,
     /// The limits that are stored with the graphs of pipelines.
     pub(crate) limits: Limits,
+    /// Pipelines run as those from before feature level 6 do.
+    pub(crate) lacks_cuts: bool,
     /// Number of rows after which a source flushes its changes.
     pub flush_rows: u64,
     /// Notices from the compiler, and about rows that were late for a query.
@@ -80,16 +82,17 @@ impl Harness {
     }
 
     /// Makes a seed decide how records are batched, how stages interleave, and when they flush and
-    /// restart from a snapshot. Final results must not depend on it.
+    /// restart from a snapshot, and whether pipelines have cuts. Final results must not depend on it.
     #[must_use]
     pub fn with_seed(self, seed: u64) -> Harness {
-        Harness { schedule: Some(Schedule(seed)), ..self }
+        Harness { schedule: Some(Schedule(seed)), lacks_cuts: self.lacks_cuts || seed % 3 == 1, ..self }
     }
 
     /// Plans statements as earlier releases did, with the linear engine where they used it.
     #[must_use]
     pub fn with_released_plans(mut self) -> Harness {
         self.session.set(ENGINE_SETTING, None);
+        self.lacks_cuts = true;
         self
     }
 
@@ -258,7 +261,7 @@ impl Harness {
 
     /// Starts a pipeline, and returns its number.
     fn start_pipeline(&mut self, name: &str, plan: PhysicalPlan) -> Result<u64, String> {
-        let plan = as_stored(plan, self.limits)?;
+        let plan = as_stored(plan, self.limits, !self.lacks_cuts)?;
         plan.sources().try_for_each(|source| self.request_topic(&source.topic))?;
         self.catalog.put_counts(name);
         let output = plan.output();
@@ -325,9 +328,9 @@ impl Harness {
 }
 
 /// The plan that brokers run: a graph is read back from its stored form, which must not change it.
-fn as_stored(plan: PhysicalPlan, limits: Limits) -> Result<PhysicalPlan, String> {
+fn as_stored(plan: PhysicalPlan, limits: Limits, allows_cuts: bool) -> Result<PhysicalPlan, String> {
     let Some(graph) = plan.graph() else { return Ok(plan) };
-    let graph = Graph { limits, ..Graph::clone(graph) };
+    let graph = Graph { limits, has_cuts: allows_cuts && graph.needs_cuts(), ..Graph::clone(graph) };
     let stored =
         optimize::encode(&graph).and_then(|bytes| optimize::decode(&bytes)).map_err(|error| error.to_string())?;
     if stored != graph {

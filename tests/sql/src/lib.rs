@@ -31,6 +31,8 @@ mod cases;
 #[cfg(test)]
 mod current_time;
 #[cfg(test)]
+mod cuts;
+#[cfg(test)]
 mod engines;
 #[cfg(test)]
 mod migrations;

@@ -33,7 +33,8 @@ fn statements(section: usize) -> impl Iterator<Item = &'static str> {
 
 fn compile(statement: &str, engine: Option<&str>, partitions: i32) -> Arc<Pipeline> {
     let mut harness = Harness::new(NOW_MS);
-    harness.flush_rows = 1_000;
+    // A rescaled pipeline gets its cuts with the second of three migrations.
+    (harness.flush_rows, harness.lacks_cuts) = (1_000, matches!(partitions, 2 | 3));
     harness.session.set(ENGINE_SETTING, engine);
     [("left", 2), ("right", 2), ("table", 2), ("o", partitions)].iter().for_each(|it| harness.ensure_topic(it.0, it.1));
     harness.run(&format!("{} {statement}", String::from_iter(statements(0)))).unwrap();
@@ -66,6 +67,14 @@ impl Run {
 
     fn control(&mut self, control: impl Fn(Stage) -> Control) {
         self.sources().into_iter().for_each(|task| self.apply(task, &Entry::Control(control(task.0))));
+    }
+
+    fn flush(&mut self) {
+        let tick = Control::Tick(Tick { elapsed_ms: 1, wall_ms: NOW_MS, awaited_ms: 0 });
+        self.control(|_| tick.clone());
+        if let Some(role) = roles(&self.pipeline).into_iter().find(Role::is_sequencer) {
+            self.apply((role.stage, role.partition), &Entry::Control(tick));
+        }
     }
 
     fn set_clock(&mut self, wall_ms: i64) {
@@ -133,7 +142,6 @@ fn run(pipelines: &[Arc<Pipeline>], seed: u64) -> Vec<Emission> {
     let operators = roles(first).into_iter().map(start).collect();
     let mut run = Run { pipeline: first.clone(), operators, saved: BTreeMap::new(), results: Vec::new() };
     let (start_round, migration_round) = (if seed % 3 == 2 { ROUNDS - 5 } else { 2 }, 15 + random.below(20));
-    let tick = |_| Control::Tick(Tick { elapsed_ms: 1, wall_ms: NOW_MS, awaited_ms: 0 });
     for round in 0..ROUNDS {
         if round == start_round {
             let start = |scan| PipelineStart {
@@ -170,11 +178,11 @@ fn run(pipelines: &[Arc<Pipeline>], seed: u64) -> Vec<Emission> {
             run.set_clock(NOW_MS + round as i64 * 400);
         }
         if random.one_in(3) {
-            run.control(tick);
+            run.flush();
         }
     }
     run.control(|_| Control::Advance(Advance { pipeline, watermark: NOW_MS }));
-    run.control(tick);
+    run.flush();
     run.results
 }
 

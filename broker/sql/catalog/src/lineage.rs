@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use leat_metadata::{Image, PipelineTopicIds};
 use leat_protocol::Uuid;
 
+use crate::{Catalog, CatalogEntry};
+
 /// The pipelines that write each topic, by their numbers.
 #[derive(Debug)]
 pub struct Lineage<'a> {
@@ -66,4 +68,28 @@ pub fn cycles(image: &Image) -> Vec<BTreeSet<u64>> {
         }
     }
     cycles.into_values().collect()
+}
+
+impl Catalog {
+    /// The pipelines whose output is a topic, hidden or not.
+    pub fn writers(&self, topic: Uuid) -> impl Iterator<Item = &CatalogEntry> {
+        let writes = move |entry: &&CatalogEntry| entry.statement.topics.as_ref().is_some_and(|it| it.output == topic);
+        self.all_including_hidden().filter(writes)
+    }
+
+    /// Some pipelines and all those upstream of them, each after those whose results it reads.
+    pub fn with_upstream<'a>(&'a self, pipelines: Vec<&'a CatalogEntry>) -> Vec<&'a CatalogEntry> {
+        let (mut ordered, mut visited) = (Vec::new(), BTreeSet::new());
+        let mut pending: Vec<_> = pipelines.into_iter().rev().map(|entry| (entry, false)).collect();
+        while let Some((entry, is_expanded)) = pending.pop() {
+            if is_expanded {
+                ordered.push(entry);
+            } else if visited.insert(entry.statement.number) {
+                pending.push((entry, true));
+                let inputs = entry.statement.topics.iter().flat_map(|topics| topics.inputs());
+                pending.extend(inputs.flat_map(|topic| self.writers(topic)).map(|writer| (writer, false)));
+            }
+        }
+        ordered
+    }
 }

@@ -70,6 +70,8 @@ pub(crate) enum Flush {
     Entry,
     /// An exchange stage has applied a log entry, or the changes of a source stage are due.
     All,
+    /// Like `All`, at the end of a cut. The sink of a graph with cuts writes only then.
+    Cut,
 }
 
 /// A state machine that computes one node on one partition. Only a source stage's stateless
@@ -187,6 +189,9 @@ pub(crate) struct Setup {
     pub(crate) reconciles_tables: bool,
     pub(crate) is_batch: bool,
     pub(crate) is_strict: bool,
+    pub(crate) has_cuts: bool,
+    /// See [`StageConfig::writes_every_update`](crate::StageConfig::writes_every_update).
+    pub(crate) writes_every_update: bool,
     /// The rows after a rejected one must not reach the client, where they would count towards `LIMIT`.
     pub(crate) stops_at_rejection: bool,
     /// The index of the stage's partition, and the number of partitions of the output topic.

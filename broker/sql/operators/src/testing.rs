@@ -44,6 +44,8 @@ impl Driver {
             reconciles_tables: false,
             is_batch: false,
             is_strict: false,
+            has_cuts: false,
+            writes_every_update: false,
             stops_at_rejection: false,
             partition: 0,
             output_partitions: 4,

@@ -77,6 +77,20 @@ impl PhysicalPlan {
         }
     }
 
+    /// See [`Graph::has_cuts`].
+    pub fn has_cuts(&self) -> bool {
+        self.graph().is_some_and(|graph| graph.has_cuts)
+    }
+
+    /// The same plan with or without cuts. A linear one has none.
+    #[must_use]
+    pub fn with_cuts(&self, has_cuts: bool) -> PhysicalPlan {
+        match self.graph() {
+            Some(graph) if graph.has_cuts != has_cuts => Graph { has_cuts, ..Graph::clone(graph) }.into(),
+            _ => self.clone(),
+        }
+    }
+
     /// The number of partitions of the internal topic; 0 if the pipeline needs none.
     pub fn internal_partitions(&self, output_partitions: i32) -> i32 {
         match self {

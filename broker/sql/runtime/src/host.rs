@@ -297,17 +297,19 @@ impl Tasks {
             if self.running.contains_key(&id) {
                 continue;
             }
-            let [last_entry_at, upstream_behind_at] = self
+            let [last_entry_at, awaited_until] = self
                 .last_entry_times
                 .entry(partition.group)
                 .or_insert_with(|| [Instant::now(); 2].map(Cell::new).map(Rc::new));
             let (replica_id, paused, generation) = (partition.replica_id, pipeline.paused, pipeline.generation());
             let task = Task {
                 server: self.server.clone(),
+                pipelines: self.pipelines.clone(),
+                lookup_tables: self.usage.lookups.tables_for(&pipeline, id.stage),
                 status_board: self.status_board.clone(),
                 role: Role { pipeline, stage: id.stage, partition: id.partition },
                 last_entry_at: last_entry_at.clone(),
-                upstream_behind_at: upstream_behind_at.clone(),
+                awaited_until: awaited_until.clone(),
                 worker: Worker {
                     scheduler: self.pipelines.scheduler.clone(),
                     account: self.pipelines.memory.pipeline(id.pipeline),

@@ -186,6 +186,8 @@ impl OutputChannel {
     async fn send(&self, task: &Task, group: GroupId, producer_id: i64) -> io::Result<Option<LostResults>> {
         let (server, worker) = (&task.server, &task.worker);
         let (mut backoff, mut was_acked) = (BACKOFF_MIN, false);
+        // The tables of lookup joins have caught up with the records before this one.
+        let mut tables_end = None;
         while !self.0.closed.get() {
             if !self.is_empty() {
                 self.linger().await;
@@ -197,6 +199,13 @@ impl OutputChannel {
             };
             let (base_sequence, record_count) = (header.base_sequence, header.records_count);
             let bytes = batch.len();
+            let end = sequence_after(base_sequence.cast_unsigned(), record_count.unsigned_abs() as usize);
+            if Some(group.topic_id) == task.role.pipeline.topics.partials
+                && tables_end.is_none_or(|tables_end| sequence_distance(tables_end, end) > 0)
+            {
+                tables_end = Some(self.end_sequence());
+                task.wait_for_lookup_tables().await;
+            }
             task.wait_for_disk(group, bytes).await;
             let outcome = match deliver(server, group, batch, header).await {
                 peers::AppendOutcome::Committed => DeliveryOutcome::Committed,

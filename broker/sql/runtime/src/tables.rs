@@ -15,7 +15,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long to wait for open transactions. Their markers are written after the producer has the
 /// response to its commit, and it may query its records at once.
-const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often to poll a replica's progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);

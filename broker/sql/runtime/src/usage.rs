@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use crate::disk_throttle::DiskThrottle;
+use crate::task::lookups::Lookups;
 
 /// The totals of this node's tasks.
 #[derive(Debug, Default)]
@@ -18,6 +19,7 @@ pub(crate) struct Usage {
     pub(crate) queued: Rc<Meter>,
     pub(crate) standby_buffers: Rc<Meter>,
     pub(crate) disk: DiskThrottle,
+    pub(crate) lookups: Lookups,
 }
 
 /// The sum of some shares.

@@ -3,7 +3,7 @@
 use leat_admin::Caller;
 use leat_config::topic::TopicConfig;
 use leat_metadata::record::StatementStored;
-use leat_metadata::{ErrorKind, Kind, RESOLUTIONS_LEVEL};
+use leat_metadata::{ErrorKind, Kind, RESOLUTIONS_LEVEL, SQL_REVISION_LEVEL};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::{Action, Definition};
@@ -287,6 +287,7 @@ async fn check(
     side_output_prefix: &str,
 ) -> Result<(StatementStored, Vec<Notice>), Failure> {
     let mut notices = Vec::new();
+    *plan = plan.with_cuts(gets_cuts(server, plan));
     let start_savepoint = savepoint::resolve_start(server, catalog, plan, &mut notices)?;
     check_acyclic(catalog, stored, plan)?;
     pipeline_topics::check(server, plan, side_output_prefix).await?;
@@ -297,6 +298,11 @@ async fn check(
     StoredStatement { start_savepoint, settings, ..stored.clone() }
         .pipeline_record(name, plan)
         .map(|record| (record, notices))
+}
+
+/// Whether a pipeline that is created or upgraded now has cuts.
+pub(super) fn gets_cuts(server: &Server, plan: &PhysicalPlan) -> bool {
+    server.image().level() >= SQL_REVISION_LEVEL && plan.graph().is_some_and(|graph| graph.needs_cuts())
 }
 
 /// Rejects a graph that reads its own output, unless rules version 2 accepts its statement, as it

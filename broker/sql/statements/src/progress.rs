@@ -8,7 +8,7 @@ use leat_node::server::Server;
 use leat_plan::{JOINED_SUFFIX, PhysicalPlan, StartPosition};
 use leat_planner::notice::{Code, Notice};
 use leat_protocol::Uuid;
-use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, StageStatus, reports, start_offsets};
+use leat_sql_runtime::{Catalog, Pipelines, StageStatus, reports, start_offsets};
 use leat_storage::GroupId;
 
 use super::{Event, EventSender, Failure, ScriptError};
@@ -16,13 +16,6 @@ use super::{Event, EventSender, Failure, ScriptError};
 /// How long a statement waits for tasks to start or to switch, and how often it asks them.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(10);
 const SWITCH_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The pipelines whose output is a topic, hidden or not.
-pub(super) fn writers(catalog: &Catalog, topic: Uuid) -> impl Iterator<Item = &CatalogEntry> {
-    catalog
-        .all_including_hidden()
-        .filter(move |entry| entry.statement.topics.as_ref().is_some_and(|it| it.output == topic))
-}
 
 /// For some partitions of a topic, the offset after everything acknowledged before the call.
 pub(super) async fn end_offsets(
@@ -49,7 +42,7 @@ pub(super) async fn writer_watermark(pipelines: &Pipelines, topic: Uuid) -> Opti
     let image = pipelines.server.image();
     let (catalog, mut watermarks) = (pipelines.catalog(&image), Vec::new());
     for writer in
-        writers(&catalog, topic).filter(|entry| entry.plan.as_ref().is_some_and(PhysicalPlan::forwards_watermark))
+        catalog.writers(topic).filter(|entry| entry.plan.as_ref().is_some_and(PhysicalPlan::forwards_watermark))
     {
         let stage = writer.last_stage(&image)?;
         let (reports, _) = reports::collect(pipelines, Some(writer.statement.number)).await;
@@ -126,7 +119,7 @@ async fn has_switched(pipelines: &Pipelines, name: &str) -> bool {
 
 /// The number under which the only writer of a topic records its watermarks there.
 pub(super) fn recording_writer(catalog: &Catalog, topic: Uuid) -> Option<u64> {
-    let mut all = writers(catalog, topic);
+    let mut all = catalog.writers(topic);
     let writer = &all.next().filter(|_| all.next().is_none())?.statement;
     // If it reads the topic too, the advances with its number are for its own input.
     let reads_topic = writer.topics.as_ref().is_some_and(|it| it.inputs().any(|id| id == topic));

@@ -13,7 +13,7 @@ use leat_protocol::Uuid;
 use leat_sql_catalog::StageTasks;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, StageReport, StageStatus, reports};
 
-use super::progress::{end_offsets, writer_watermark, writers};
+use super::progress::{end_offsets, writer_watermark};
 use super::{Event, EventSender, Failure, ScriptError};
 
 /// How long to wait for the results.
@@ -36,7 +36,7 @@ pub(super) async fn wait_for_offsets(pipelines: &Pipelines, pull: &Pull) -> Resu
         return Err(Failure::new(ErrorKind::Invalid, message));
     }
     let catalog = pipelines.catalog(&image);
-    let (writers, deadline) = (writers(&catalog, topic.id).collect::<Vec<_>>(), Deadline::after(RESULTS_TIMEOUT));
+    let (writers, deadline) = (catalog.writers(topic.id).collect::<Vec<_>>(), Deadline::after(RESULTS_TIMEOUT));
     for &entry in &writers {
         // Of several pipelines that insert into a table, none is the one that the offsets refer to.
         let has_offsets = entry.statement.name == *name || writers.len() == 1;
@@ -62,7 +62,7 @@ pub(super) async fn wait_for_topics(
     }
     let (image, deadline) = (pipelines.server.image(), Deadline::after(timeout));
     let catalog = pipelines.catalog(&image);
-    let is_unwritten = |name: &str| image.topic(name).is_some_and(|topic| writers(&catalog, topic.id).count() == 0);
+    let is_unwritten = |name: &str| image.topic(name).is_some_and(|topic| catalog.writers(topic.id).count() == 0);
     let is_terminated = |name: &str| {
         catalog.definitions.is_orphaned(name)
             && catalog.shadows(&pipelines.server.config(), &image).iter().all(|shadow| shadow.name != name)
@@ -79,7 +79,7 @@ pub(super) async fn wait_for_topics(
         .await?;
     }
     let topics = topics.iter().filter_map(|name| image.topic(name));
-    for entry in with_upstream(&catalog, topics.flat_map(|topic| writers(&catalog, topic.id)).collect()) {
+    for entry in catalog.with_upstream(topics.flat_map(|topic| catalog.writers(topic.id)).collect()) {
         let result = match &entry.error {
             Some(error) => Err(Failure::new(ErrorKind::Conflict, error)),
             None if entry.statement.paused => Err(Failure::new(ErrorKind::Conflict, "it is paused")),
@@ -120,7 +120,7 @@ pub(super) async fn wait_until_advanced(
     }
     let catalog = pipelines.catalog(&pipelines.server.image());
     let mut outputs = Vec::new();
-    for entry in with_upstream(&catalog, catalog.pipelines().collect()) {
+    for entry in catalog.with_upstream(catalog.pipelines().collect()) {
         let Some(topics) = entry.statement.topics.as_ref().filter(|_| entry.plan.is_some()) else { continue };
         let is_advanced = |topic| [0, entry.statement.number].iter().any(|it| advanced.contains(&(topic, *it)));
         if entry.statement.paused || !topics.inputs().any(|topic| is_advanced(topic) || outputs.contains(&topic)) {
@@ -135,22 +135,6 @@ pub(super) async fn wait_until_advanced(
         }
         outputs.push(topics.output);
     }
-}
-
-/// Some pipelines and all those upstream of them, each after those whose results it reads.
-fn with_upstream<'a>(catalog: &'a Catalog, pipelines: Vec<&'a CatalogEntry>) -> Vec<&'a CatalogEntry> {
-    let (mut ordered, mut visited) = (Vec::new(), BTreeSet::new());
-    let mut pending: Vec<_> = pipelines.into_iter().rev().map(|entry| (entry, false)).collect();
-    while let Some((entry, is_expanded)) = pending.pop() {
-        if is_expanded {
-            ordered.push(entry);
-        } else if visited.insert(entry.statement.number) {
-            pending.push((entry, true));
-            let inputs = entry.statement.topics.iter().flat_map(|topics| topics.inputs());
-            pending.extend(inputs.flat_map(|topic| writers(catalog, topic)).map(|writer| (writer, false)));
-        }
-    }
-    ordered
 }
 
 /// A timeout and the time at which it ends.
@@ -180,23 +164,22 @@ impl Waiter<'_> {
     /// by then. For the first source, `source_offsets` can name the records instead.
     async fn wait_until_delivered(&self, source_offsets: Option<&[(i32, i64)]>) -> Result<(), Failure> {
         let server = &self.pipelines.server;
-        for (index, stage) in self.entry.stages(&server.image()).iter().enumerate() {
+        for &(index, ref stage) in &self.entry.delivery_order(&server.image()) {
             if server.image().topic_by_id(stage.topic).is_none() {
                 return Err(Failure::new(ErrorKind::Conflict, "its source topic was deleted"));
             }
-            let ends = match source_offsets.filter(|_| index == 0) {
+            let ends = match source_offsets.filter(|_| index == Some(0)) {
                 Some(offsets) => {
                     offsets.iter().map(|(partition, offset)| (*partition, offset.saturating_add(1))).collect()
                 }
                 None => {
-                    self.wait_for_writer_watermark(index, stage).await?;
+                    if let Some(index) = index {
+                        self.wait_for_writer_watermark(index, stage).await?;
+                    }
                     end_offsets(server, stage.topic, stage.partitions.clone(), self.deadline.at).await?
                 }
             };
-            // Rows wait for a table's partitions to start, even for the empty ones. So do initial results.
-            let graph = self.entry.plan.as_ref().and_then(|plan| plan.graph());
-            let awaits_start =
-                stage.is_table() || graph.is_some_and(|it| index < it.scans().count() && it.has_initial_results());
+            let awaits_start = self.entry.awaits_start_of(stage);
             let awaited = || ends.iter().filter(|(_, end)| *end > 0 || awaits_start);
             self.poll_until(|reports| {
                 let has_reached =

@@ -8,10 +8,10 @@ use leat_protocol::records::BatchHeader;
 use leat_sql_runtime::{CatalogEntry, Pipelines, records_from, tables};
 use leat_storage::GroupId;
 
+use super::Failure;
 use super::create::CreateAs;
 use super::topic_rows::{self, Row};
 use super::topics::require;
-use super::{Failure, progress};
 
 /// Whether the rows of `old` are to be deleted: no new row could overwrite them, or the new pipeline
 /// computes every row that belongs in the table. Any others may be the only copy of old results.
@@ -23,7 +23,7 @@ pub(super) async fn replaces_all_rows(
     let (server, image, output) = (&pipelines.server, pipelines.server.image(), new.plan.output());
     let old_output = old.plan.as_ref().map(PhysicalPlan::output).filter(|it| it.is_table && it.topic == output.topic);
     let Some((old_output, topic)) = old_output.zip(image.topic(&output.topic)) else { return Ok(false) };
-    let is_sole_writer = progress::writers(&pipelines.catalog(&image), topic.id).count() == 1;
+    let is_sole_writer = pipelines.catalog(&image).writers(topic.id).count() == 1;
     let is_same_view =
         new.definition.is_materialized_view && old.definition().is_some_and(|it| it.is_materialized_view);
     Ok(is_same_view

@@ -319,7 +319,7 @@ pub(super) fn resolve_start(
         return Err(incompatible("the topic that it reads was recreated".to_owned()));
     }
     let merges = savepoint.parts.keys().filter(|(stage, _)| *stage == u32::from(Stage::Merge.to_disk())).count();
-    if let Some(saved) = plan.output_partitions(merges) {
+    if let Some(saved) = plan.with_cuts(savepoint_plan.has_cuts()).output_partitions(merges) {
         let existing = image.topic(&plan.output().topic).map(|topic| topic.partition_count());
         let count = existing.unwrap_or_else(|| *plan.output_mut().partitions.get_or_insert(saved));
         if count != saved {

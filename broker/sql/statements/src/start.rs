@@ -42,7 +42,7 @@ pub(super) fn watermark_notices(server: &Server, catalog: &Catalog, graph: &Grap
             && scan.source.start != StartPosition::Latest
             && graph.is_watermark_awaited(id)
             && let Some(topic) = image.topic(&scan.source.topic)
-            && progress::writers(catalog, topic.id).count() > 1
+            && catalog.writers(topic.id).count() > 1
         {
             notices.push(Notice::new(Code::EmitDelay, format!(
                 "Topic {} has several writers, so windows and joins can stay open until all its existing records are \

@@ -86,6 +86,7 @@ impl<'a> StoredStatement<'a> {
 
     /// The record of a pipeline's next generation.
     pub(super) fn generation_record(&self, old: &Statement, plan: &PhysicalPlan) -> Result<StatementStored, Failure> {
+        let plan = &plan.with_cuts(has_cuts(old));
         let (record, pipeline) = (self.pipeline_record(&old.name, plan)?, old.topics.clone().map(Into::into));
         Ok(StatementStored { pipeline, replaces: true, keeps_state: true, ..record })
     }
@@ -94,6 +95,11 @@ impl<'a> StoredStatement<'a> {
     pub(super) fn replacing(&self, old: &Statement) -> Statement {
         Statement { text: self.text.to_owned(), settings: self.settings.clone(), ..old.clone() }
     }
+}
+
+/// Whether a running pipeline has cuts. Only `UPGRADE` changes that.
+pub(super) fn has_cuts(pipeline: &Statement) -> bool {
+    optimize::decode(&pipeline.plan).is_ok_and(|graph| graph.has_cuts)
 }
 
 /// Commits a statement whose topics exist.

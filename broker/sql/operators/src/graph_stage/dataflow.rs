@@ -75,6 +75,12 @@ pub(super) struct Dataflow {
 pub(super) type Rewrite<'a> = dyn FnMut(usize, &mut NodeCounts, &mut Vec<u8>) -> Result<(), CorruptState> + 'a;
 
 impl StageConfig {
+    /// A pipeline that flushes after each row is like ksqlDB without its cache: each step is a cut, and an update
+    /// is written even if it leaves its row as it was.
+    pub fn writes_every_update(&self) -> bool {
+        self.flush_rows == 1
+    }
+
     /// What the operator of each node is built from.
     pub(super) fn setups(&self) -> impl Fn(NodeId) -> Setup + use<> {
         let (config, changing, deletion_columns) = (self.clone(), self.graph.changing(), self.graph.deletion_columns());
@@ -89,6 +95,8 @@ impl StageConfig {
                 reconciles_tables: graph.reconciles_tables,
                 is_batch: graph.is_batch,
                 is_strict: graph.is_strict,
+                has_cuts: graph.has_cuts,
+                writes_every_update: config.writes_every_update(),
                 stops_at_rejection: graph.fails_on_rejection && graph.stages.len() == 1 && !changing[id],
                 partition: config.partition,
                 output_partitions: config.output_partitions,

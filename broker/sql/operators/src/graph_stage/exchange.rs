@@ -28,6 +28,8 @@ pub(super) struct Route {
     senders: usize,
     /// Partitions of the internal topic.
     targets: Range<i32>,
+    /// Where broadcasts go instead, in a graph with cuts.
+    sequencer: Option<i32>,
 }
 
 impl Route {
@@ -42,11 +44,13 @@ impl Route {
             channel: Channel { slot: graph.slot(exchange), port, partition },
             senders: senders.max(partition + 1),
             targets: layout.partitions(graph.nodes[exchange].stage),
+            sequencer: layout.sequencer(),
         }
     }
 
     fn broadcast(&self, body: Body<'_>, out: &mut Vec<Emission>) {
-        out.extend(self.targets.clone().map(|partition| emission(partition, self.channel.encode(body))));
+        let targets = self.sequencer.map_or(self.targets.clone(), |partition| partition..partition + 1);
+        out.extend(targets.map(|partition| emission(partition, self.channel.encode(body))));
     }
 
     /// Notes that the sending stage has at least `count` partitions.
@@ -59,7 +63,7 @@ impl Route {
     }
 }
 
-fn emission(partition: i32, value: Vec<u8>) -> Emission {
+pub(super) fn emission(partition: i32, value: Vec<u8>) -> Emission {
     Emission { target: Target::Merge(partition), timestamp: 0, key: None, value: Some(value), headers: Vec::new() }
 }
 

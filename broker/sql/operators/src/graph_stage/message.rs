@@ -23,7 +23,7 @@ const BARRIER: u8 = 18;
 const SENDERS_MAX: u64 = 1 << 20;
 
 /// One partition of the stage before an input of an exchange.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Channel {
     pub(super) slot: u32,
     pub(super) port: usize,

@@ -4,6 +4,7 @@
 //! pauses changes nothing that it emits.
 
 mod batch_pool;
+mod cuts;
 mod dataflow;
 mod exchange;
 mod local_exchange;
@@ -31,6 +32,7 @@ use leat_state::{Export, Store};
 use leat_values::overflow;
 use leat_values::value::{Type, Value};
 
+use self::cuts::{Inbox, Outbox, Sequencer};
 use self::dataflow::{Call, Dataflow, Rewrite};
 use self::exchange::Route;
 pub(super) use self::local_exchange::LocalMessage;
@@ -88,6 +90,7 @@ pub enum RunOutcome {
 enum Input {
     Scan(Box<ScanInput>),
     Exchange(Box<Receiver>),
+    Sequencer(Box<Sequencer>),
 }
 
 /// One stage on one partition. It emits to `Target::Merge` with partitions of the internal topic.
@@ -100,6 +103,9 @@ pub struct GraphStage {
     side: SideOutputs,
     /// Where barriers go.
     routes: Vec<Route>,
+    /// In a graph with cuts, for a stage that receives rows and for one that sends them.
+    inbox: Option<Box<Inbox>>,
+    outbox: Option<Box<Outbox>>,
     is_idle: bool,
     has_short_runs: bool,
     /// What decompression has added to the current entry.
@@ -112,13 +118,19 @@ impl GraphStage {
     pub fn new(config: StageConfig, store: Store) -> Result<GraphStage, PlanError> {
         let mut dataflow = Dataflow::new(&config)?;
         dataflow.set_clock(config.wall_ms);
-        let input = match config.graph.stages.get(config.stage).ok_or(PlanError::Invalid("there is no such stage"))? {
-            StageKind::Source(node) => Input::Scan(Box::new(ScanInput::new(&config, *node, &dataflow)?)),
-            StageKind::Keyed | StageKind::Singleton => Input::Exchange(Box::new(Receiver::new(&config, &dataflow))),
+        let input = match config.graph.stages.get(config.stage) {
+            Some(StageKind::Source(node)) => Input::Scan(Box::new(ScanInput::new(&config, *node, &dataflow)?)),
+            Some(StageKind::Keyed | StageKind::Singleton) => {
+                Input::Exchange(Box::new(Receiver::new(&config, &dataflow)))
+            }
+            None if config.graph.sequencer() == Some(config.stage) => Input::Sequencer(Sequencer::new(&config).into()),
+            None => return Err(PlanError::Invalid("there is no such stage")),
         };
         let routes =
             dataflow.vertices.iter().filter_map(|it| Some(Route::new(&config, it.node, it.sent_port?))).collect();
         Ok(GraphStage {
+            inbox: (config.graph.has_cuts && matches!(input, Input::Exchange(_))).then(Box::default),
+            outbox: Outbox::new(&config).map(Box::new),
             graph: config.graph,
             input,
             dataflow,
@@ -146,10 +158,13 @@ impl GraphStage {
     ) -> Result<(), StageError> {
         let records = open_records(batch, is_verified).map_err(|_| CorruptState("a record batch is invalid"))?;
         self.decompressed_bytes = records.body().len().saturating_sub(batch.len());
-        match self.start_entry() {
-            Input::Scan(scan) => scan.push_entry(records, first_offset),
-            // An exchange stage starts and resumes only between entries.
-            Input::Exchange(receiver) => receiver.push_entry(records),
+        self.start_entry();
+        match (&mut self.input, &mut self.inbox) {
+            (Input::Scan(scan), _) => scan.push_entry(records, first_offset),
+            // The other stages start and resume only between entries.
+            (Input::Exchange(_), Some(inbox)) => inbox.push_entry(records),
+            (Input::Exchange(receiver), None) => receiver.push_entry(records),
+            (Input::Sequencer(sequencer), _) => sequencer.push_entry(records),
         }
         Ok(())
     }
@@ -160,13 +175,18 @@ impl GraphStage {
         &mut self.input
     }
 
-    /// Queues a tick. In an exchange stage, it only sets the clock of temporal filters.
+    /// Queues a tick. In an exchange stage, it only sets the clock of temporal filters. In the sequencer, it ends a cut.
     pub fn push_tick(&mut self, elapsed_ms: i64, wall_ms: i64) {
-        if let Input::Scan(scan) = self.start_entry() {
-            scan.push_tick(elapsed_ms, wall_ms);
-        } else if self.clock_deadline().is_some() {
-            self.dataflow.set_clock(wall_ms);
-            self.dataflow.start_flush(super::operator::Flush::All);
+        self.start_entry();
+        match &mut self.input {
+            Input::Scan(scan) => scan.push_tick(elapsed_ms, wall_ms),
+            Input::Exchange(receiver) if self.dataflow.clock_deadline().is_some() => {
+                self.dataflow.set_clock(wall_ms);
+                self.dataflow.start_flush(receiver.last_flush);
+                self.inbox.iter_mut().for_each(|inbox| inbox.push_step_end());
+            }
+            Input::Exchange(_) => {}
+            Input::Sequencer(sequencer) => sequencer.end_cut(),
         }
     }
 
@@ -265,9 +285,12 @@ impl GraphStage {
 
     /// Queues the end of an exchange stage's wait for the barriers of a savepoint.
     pub fn push_alignment_abort(&mut self, savepoint: u64) {
-        if let Input::Exchange(receiver) = self.start_entry() {
-            receiver.abort_alignment(savepoint);
+        match self.start_entry() {
+            Input::Scan(_) => {}
+            Input::Exchange(receiver) => receiver.abort_alignment(savepoint),
+            Input::Sequencer(sequencer) => sequencer.abort_alignment(savepoint),
         }
+        self.inbox.iter_mut().for_each(|inbox| inbox.push_step_end());
     }
 
     /// Makes [`GraphStage::run`] pause as often as it can, for a caller that watches the time.
@@ -290,19 +313,29 @@ impl GraphStage {
                 calls += 1;
                 self.last_operator = Some(self.dataflow.vertices[call.vertex].node);
                 self.finish_call(call, out)?;
+                self.outbox.iter_mut().for_each(|outbox| outbox.add(out, first_new));
             } else {
                 self.last_operator = None;
-                let fed = match &mut self.input {
-                    Input::Scan(scan) => scan.feed(&mut self.dataflow, &mut self.store, out)?,
-                    Input::Exchange(receiver) => receiver.feed(&mut self.dataflow, &mut self.store)?,
+                let (dataflow, store) = (&mut self.dataflow, &mut self.store);
+                let fed = match (&mut self.input, &mut self.inbox) {
+                    (Input::Scan(scan), _) => scan.feed(dataflow, store, out)?,
+                    (Input::Exchange(receiver), Some(inbox)) => inbox.feed(receiver, dataflow, store)?,
+                    (Input::Exchange(receiver), None) => receiver.feed(dataflow, store)?,
+                    (Input::Sequencer(sequencer), _) => {
+                        // It has no operators to count.
+                        calls += 1;
+                        sequencer.feed(store, out)?
+                    }
                 };
                 match fed {
                     Fed::Events => {}
                     Fed::AwaitsSchemas => return Ok(RunOutcome::AwaitsSchemas),
                     Fed::Savepoint(savepoint) => {
                         self.routes.iter().for_each(|route| route.send_barrier(savepoint, out));
+                        self.end_step(out, first_new);
                         return Ok(RunOutcome::Savepoint(savepoint));
                     }
+                    Fed::StepEnd => self.end_step(out, first_new),
                     Fed::Nothing => {
                         (self.is_idle, self.decompressed_bytes) = (true, 0);
                         return Ok(RunOutcome::Idle);
@@ -315,6 +348,14 @@ impl GraphStage {
             bytes += out[first_new..].iter().map(emission_bytes).sum::<usize>();
         }
         Ok(RunOutcome::Paused)
+    }
+
+    /// In a graph with cuts, reports what the stage has sent, including the emissions from `first_new` on.
+    fn end_step(&mut self, out: &mut Vec<Emission>, first_new: usize) {
+        if let Some(outbox) = &mut self.outbox {
+            outbox.add(out, first_new);
+            outbox.end_step(self.inbox.as_mut().map_or(0, |inbox| inbox.take_cut()), out);
+        }
     }
 
     /// Accounts for the rows that an operator has consumed or reported.
@@ -378,7 +419,21 @@ impl GraphStage {
 
     /// The savepoint whose remaining barriers an exchange stage is waiting for.
     pub fn aligning_savepoint(&self) -> Option<u64> {
-        if let Input::Exchange(receiver) = &self.input { receiver.aligning_savepoint() } else { None }
+        match &self.input {
+            Input::Scan(_) => None,
+            Input::Exchange(receiver) => receiver.aligning_savepoint(),
+            Input::Sequencer(sequencer) => sequencer.aligning_savepoint(),
+        }
+    }
+
+    /// The offset of the first cut that an exchange stage has read, but whose rows have yet to arrive.
+    pub fn pending_offset(&self) -> Option<i64> {
+        self.inbox.as_ref()?.pending_offset()
+    }
+
+    /// The size of the records in the store that wait for their cut.
+    pub fn pending_bytes(&self) -> u64 {
+        self.inbox.as_ref().map_or(0, |inbox| inbox.bytes())
     }
 
     /// The partition's watermark, or the lowest one that an exchange stage has received and needs.
@@ -390,6 +445,7 @@ impl GraphStage {
                 let needed = exchanges.filter(|vertex| self.graph.needs_watermark(vertex.node));
                 needed.map(|vertex| vertex.output.watermark).min().unwrap_or(MIN_TIMESTAMP)
             }
+            Input::Sequencer(_) => MIN_TIMESTAMP,
         }
     }
 
@@ -412,7 +468,11 @@ impl GraphStage {
     }
 
     pub fn tick_demand(&self) -> TickDemand {
-        if let Input::Scan(scan) = &self.input { scan.tick_demand() } else { TickDemand::None }
+        match &self.input {
+            Input::Scan(scan) => scan.tick_demand(),
+            Input::Sequencer(sequencer) if sequencer.has_open_cut() => TickDemand::Flush,
+            Input::Exchange(_) | Input::Sequencer(_) => TickDemand::None,
+        }
     }
 
     /// The memory of the operators and the store. Takes constant time.
@@ -436,6 +496,11 @@ impl GraphStage {
 
     /// Starts a snapshot of an idle stage: a header of at most a few MiB, and an export of the store.
     pub fn save(&mut self) -> Result<(Vec<u8>, Export), StageError> {
+        self.inbox.iter().try_for_each(|inbox| inbox.save(&mut self.store))?;
+        self.outbox.iter().try_for_each(|outbox| outbox.save(&mut self.store))?;
+        if let Input::Sequencer(sequencer) = &self.input {
+            sequencer.save(&mut self.store)?;
+        }
         Ok((self.header(false)?, self.store.export(None)?))
     }
 
@@ -450,6 +515,7 @@ impl GraphStage {
         match &self.input {
             Input::Scan(scan) => scan.save(&mut out),
             Input::Exchange(receiver) => receiver.save(is_savepoint, &mut out),
+            Input::Sequencer(_) => {}
         }
         self.dataflow.save(&mut self.store, &mut out)?;
         let mut warnings = self.warnings_to_save();
@@ -483,7 +549,8 @@ impl GraphStage {
     pub fn restore(&mut self, header: &[u8]) -> Result<(), StageError> {
         let warnings = self.restore_with(header, &mut |_, _, _| Ok(()))?;
         self.dataflow.warnings.add(&warnings);
-        Ok(())
+        self.inbox.iter_mut().try_for_each(|inbox| inbox.restore(&mut self.store))?;
+        self.outbox.iter_mut().try_for_each(|outbox| outbox.restore(&mut self.store))
     }
 
     /// Returns the saved warnings, which only one partition may inherit.
@@ -492,6 +559,7 @@ impl GraphStage {
         match &mut self.input {
             Input::Scan(scan) => scan.restore(&mut reader)?,
             Input::Exchange(receiver) => receiver.restore(&mut reader)?,
+            Input::Sequencer(sequencer) => sequencer.restore(&mut self.store)?,
         }
         self.dataflow.restore(&mut reader, rewrite)?;
         if !reader.is_empty() {

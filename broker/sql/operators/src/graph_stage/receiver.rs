@@ -74,6 +74,8 @@ pub(super) enum Fed {
     AwaitsSchemas,
     Events,
     Savepoint(u64),
+    /// In a graph with cuts: the stage has sent all results of its input so far.
+    StepEnd,
     Nothing,
 }
 
@@ -90,6 +92,9 @@ pub(super) struct Receiver {
     rows: Option<(usize, Batch)>,
     /// Progress applies at its place among the rows, instead of at the end of the entry.
     keeps_progress_order: bool,
+    /// The flush that ends the work on some input.
+    pub(super) last_flush: Flush,
+    has_lookups: bool,
 }
 
 impl Receiver {
@@ -112,6 +117,8 @@ impl Receiver {
             waiting: 0..0,
             rows: None,
             keeps_progress_order: config.graph.is_lowered,
+            has_lookups: config.graph.nodes.iter().any(|node| node.stage == config.stage && node.kind.is_lookup()),
+            last_flush: if config.graph.has_cuts { Flush::Cut } else { Flush::All },
         }
     }
 
@@ -202,7 +209,7 @@ impl Receiver {
             }
             Work::Finish => {
                 self.inlets.iter().for_each(|inlet| inlet.send_progress(dataflow));
-                dataflow.start_flush(Flush::All);
+                dataflow.start_flush(self.last_flush);
                 self.work = Work::Align;
             }
             Work::Align => return Ok(self.end_alignment()),
@@ -216,7 +223,15 @@ impl Receiver {
         }
     }
 
-    fn end_input(&mut self, dataflow: &mut Dataflow) {
+    /// Within a cut, lets the rows so far reach the tables of lookup joins. An aggregate would hold them back.
+    pub(super) fn flush_for_lookups(&mut self, dataflow: &mut Dataflow) {
+        if self.has_lookups {
+            self.send_rows(dataflow);
+            dataflow.start_flush(Flush::All);
+        }
+    }
+
+    pub(super) fn end_input(&mut self, dataflow: &mut Dataflow) {
         self.send_rows(dataflow);
         self.work = Work::Flush;
     }
@@ -240,7 +255,19 @@ impl Receiver {
         fed
     }
 
-    fn receive(&mut self, value: &[u8], dataflow: &mut Dataflow, state: &mut Store) -> Result<(), StageError> {
+    /// The stage and the partition that have sent a record.
+    pub(super) fn sender_of(&self, value: &[u8]) -> Result<(StageId, usize), CorruptState> {
+        let (Channel { slot, port, partition }, _) = message::decode(value)?;
+        let stage = self.inlets.iter().find(|inlet| inlet.slot == slot).and_then(|inlet| inlet.stages.get(port));
+        Ok((*stage.ok_or(CorruptState("a record is for another stage"))?, partition))
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        value: &[u8],
+        dataflow: &mut Dataflow,
+        state: &mut Store,
+    ) -> Result<(), StageError> {
         let (Channel { slot, port, partition }, body) = message::decode(value)?;
         let inlet = self.inlets.iter_mut().find(|inlet| inlet.slot == slot && port < inlet.ports.len());
         let Inlet { vertex, ports, .. } = inlet.ok_or(CorruptState("a record is for another stage"))?;

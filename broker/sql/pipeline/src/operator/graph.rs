@@ -116,7 +116,15 @@ impl StageRunner for GraphRunner {
     }
 
     fn tick_demand(&self) -> TickDemand {
-        if self.role.stage == Stage::Merge { TickDemand::None } else { self.stage.tick_demand() }
+        self.stage.tick_demand()
+    }
+
+    fn pending_bytes(&self) -> u64 {
+        self.stage.pending_bytes()
+    }
+
+    fn pending_offset(&self) -> Option<i64> {
+        self.stage.pending_offset()
     }
 
     fn next_trigger(&self) -> Option<i64> {

@@ -177,7 +177,7 @@ impl Operator {
             return self.flushed_offset;
         }
         // The start entry has no offset, so its results count as those of the record before it.
-        self.next_offset.saturating_sub(self.stage.awaits_start().into())
+        self.stage.pending_offset().unwrap_or(self.next_offset.saturating_sub(self.stage.awaits_start().into()))
     }
 
     /// Called after a restart, once all existing entries have been applied.

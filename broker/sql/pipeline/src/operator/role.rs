@@ -157,6 +157,14 @@ impl Role {
         OperatorId { pipeline: self.pipeline.number, stage: self.stage, partition: self.partition }
     }
 
+    /// Whether it decides the pipeline's cuts.
+    pub fn is_sequencer(&self) -> bool {
+        let pipeline = &self.pipeline;
+        self.stage == Stage::Merge
+            && pipeline.plan.has_cuts()
+            && self.partition + 1 == pipeline.partition_count(Stage::Merge)
+    }
+
     /// The topic id and partition of a target; `None` if the pipeline has no such topic.
     pub fn destination(&self, target: Target) -> Option<(Uuid, i32)> {
         let topics = &self.pipeline.topics;

@@ -76,6 +76,14 @@ pub trait StageRunner: Debug + Send {
     fn tick_demand(&self) -> TickDemand {
         TickDemand::None
     }
+    /// The offset of the first record that is read, but cannot be applied before later ones have arrived.
+    fn pending_offset(&self) -> Option<i64> {
+        None
+    }
+    /// The size of such records.
+    fn pending_bytes(&self) -> u64 {
+        0
+    }
     fn next_trigger(&self) -> Option<i64> {
         None
     }

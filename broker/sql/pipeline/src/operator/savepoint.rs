@@ -25,6 +25,8 @@ pub struct SavepointRestore {
 
 #[derive(Debug)]
 enum Method {
+    /// The sequencer has no state at a savepoint.
+    Empty,
     Unchanged(Option<Box<StateReader>>),
     /// With the old stage's first partition of its topic.
     Migration(Box<StageMigration>, i32),
@@ -42,8 +44,10 @@ impl SavepointRestore {
         let count = |stage: Stage| saved.keys().filter(|task| task.0 == stage).count();
         let (pipeline, own_task) = (&role.pipeline, vec![(role.stage, role.partition)]);
         let plan = pipeline.plan_of(0)?.ok_or(PlanError::MissingGeneration)?;
-        let old_count = plan.output_partitions(count(Stage::Merge)).unwrap_or(pipeline.output_partitions);
+        let old_count = plan.with_cuts(migration.is_some_and(|it| it.had_cuts)).output_partitions(count(Stage::Merge));
+        let old_count = old_count.unwrap_or(pipeline.output_partitions);
         let (tasks, method) = match (plan, migration) {
+            _ if role.is_sequencer() => (Vec::new(), Method::Empty),
             (PhysicalPlan::Graph(graph), None) => {
                 let (config, sources) = (role.stage_config(graph, pipeline.created_ms)?, [Stage::Source, Stage::Table]);
                 let upgrade = StageUpgrade::new(config, &pipeline.backend, sources.map(count))?;
@@ -94,7 +98,7 @@ impl SavepointRestore {
     /// Does a bounded amount of work on the state that was added last. Returns whether more is left.
     pub fn step(&mut self) -> Result<bool, RestoreError> {
         match &mut self.method {
-            Method::Unchanged(_) => Ok(false),
+            Method::Empty | Method::Unchanged(_) => Ok(false),
             Method::Migration(migration, _) => migration.step(),
             Method::Upgrade(upgrade) => upgrade.step(),
         }
@@ -104,7 +108,9 @@ impl SavepointRestore {
     /// broker does not have its schemas yet.
     pub fn finish(self) -> Result<Option<(Operator, Vec<Emission>)>, RestoreError> {
         let SavepointRestore { role, position, method, .. } = self;
+        let empty = || Operator::new(role.clone(), 0, 0, position.last_index + 1, position.next_offset);
         let (stage, deferred) = match method {
+            Method::Empty => return Ok(empty()?.map(|operator| (operator, Vec::new()))),
             Method::Unchanged(state) => {
                 let restored = Operator::restore(role, Some(0), position, *state.ok_or(RestoreError::Incomplete)?)?;
                 return Ok(
@@ -114,8 +120,7 @@ impl SavepointRestore {
             Method::Migration(migration, _) => (migration.finish()?, Vec::new()),
             Method::Upgrade(upgrade) => upgrade.finish()?,
         };
-        let operator = Operator::new(role.clone(), 0, 0, position.last_index + 1, position.next_offset)?;
-        let operator = operator.map(|operator| Operator { stage: Box::new(GraphRunner { role, stage }), ..operator });
+        let operator = empty()?.map(|operator| Operator { stage: Box::new(GraphRunner { role, stage }), ..operator });
         Ok(operator.filter(|it| it.has_schemas(it.visible_schemas())).map(|operator| (operator, deferred)))
     }
 }

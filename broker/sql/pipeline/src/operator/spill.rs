@@ -45,6 +45,11 @@ impl Operator {
         self.stage.spilled_bytes()
     }
 
+    /// How much of the state, in memory and on disk, is input that waits for its cut.
+    pub fn pending_bytes(&self) -> u64 {
+        self.stage.pending_bytes()
+    }
+
     /// Sets the store that state is spilled to. Without one, all state stays in memory. A graph
     /// uses its pipeline's backend instead.
     pub fn set_spill_store(&mut self, store: Box<dyn SpillStore>) {

@@ -6,6 +6,9 @@ use leat_plan::graph::CLOCK_INTERVAL_MS;
 
 use super::{Operator, Pipeline, Role};
 
+/// How far apart the cuts of a busy pipeline are, unless `leat.pipeline.flush.ms` is lower.
+const CUT_INTERVAL_MS: i64 = 100;
+
 /// The times, in milliseconds, from which a leader decides whether a tick is due.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaderClocks {
@@ -64,6 +67,11 @@ impl Operator {
         let stage_due_ms = match self.stage.tick_demand() {
             TickDemand::None => None,
             TickDemand::AfterInactivity(ms) => Some(ms.saturating_sub(clocks.inactive_ms)),
+            // The first cut after a pause ends at once. The wall clock can go back, so it only shortens the wait.
+            TickDemand::Flush if self.role.is_sequencer() => {
+                let since_tick_ms = clocks.wall_ms.saturating_sub(clocks.committed_wall_ms);
+                Some(CUT_INTERVAL_MS.saturating_sub(since_tick_ms.saturating_abs()).min(clocks.until_flush_ms))
+            }
             TickDemand::Flush => Some(clocks.until_flush_ms),
         };
         [stage_due_ms, self.ms_until_clock_deadline(clocks), self.ms_until_wall_clock_tick(clocks)]

@@ -28,7 +28,8 @@ pub struct Limits {
     /// A source stage flushes before each transaction. Those that are older than the pipeline have no tick.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub flushes_before_transactions: bool,
-    /// No source is idle while any pipeline upstream of it owes results. From feature level 6.
+    /// No source is idle while any pipeline upstream of it owes results, and a lookup join waits for those
+    /// that its table lacks. From feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_upstream: bool,
 }

@@ -9,6 +9,8 @@ use crate::AggregateCall;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Migration {
     pub nodes: Vec<NodeMigration>,
+    /// [`Graph::has_cuts`](super::Graph::has_cuts) of the old graph. The saved state does not depend on it.
+    pub had_cuts: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -84,6 +84,10 @@ pub struct Graph {
     pub reconciles_tables: bool,
     #[serde(default, skip_serializing_if = "Limits::is_default")]
     pub limits: Limits,
+    /// All stages apply the same cuts of the sources, and the sink writes the net changes of each. The pipeline
+    /// has a [sequencer](Graph::sequencer) for that. From feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_cuts: bool,
     /// A condition of a join or of `HAVING` that fails rejects its row, instead of counting as false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_strict: bool,
@@ -148,10 +152,22 @@ impl Graph {
         self.nodes.last().map_or(0, |node| node.stage)
     }
 
+    /// Whether a new pipeline gets cuts: it updates keys, with rows that pass through an exchange.
+    pub fn needs_cuts(&self) -> bool {
+        let writes_upserts = self.sink().is_some_and(|sink| sink.output.schemas.envelope.is_none());
+        writes_upserts && !self.is_lowered && self.stages.len() > 1 && self.is_changing(self.nodes.len() - 1)
+    }
+
+    /// The stage that decides the cuts. It has no nodes, and its id follows those of the others.
+    pub fn sequencer(&self) -> Option<StageId> {
+        self.has_cuts.then_some(self.stages.len())
+    }
+
     /// The name of a stage in `EXPLAIN`, counts and metrics: `source`, `table` for the table of a
-    /// lookup or temporal join, or `merge`; from the second of each on, with a number.
+    /// lookup or temporal join, `merge` or `sequencer`; from the second of each on, with a number.
     pub fn stage_name(&self, stage: StageId) -> String {
         let base_name = |stage: StageId| match self.stages.get(stage) {
+            None if self.has_cuts => "sequencer",
             Some(StageKind::Source(scan)) if stage > 0 && self.feeds_table(*scan) => "table",
             Some(StageKind::Source(_)) => "source",
             _ => "merge",

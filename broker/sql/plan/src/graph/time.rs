@@ -1,6 +1,8 @@
 //! Which parts of a graph depend on event time, and for how long they wait.
 
-use super::{Graph, JoinMode, Lookup, NodeId, NodeKind, Phase, RankMode, Temporal};
+use std::collections::BTreeSet;
+
+use super::{Graph, JoinMode, Lookup, NodeId, NodeKind, Phase, RankMode, StageId, Temporal};
 use crate::Window;
 use crate::window::Slicer;
 
@@ -28,6 +30,10 @@ impl NodeKind {
     pub fn is_table_input(&self, port: usize) -> bool {
         port == 1
             && matches!(self, NodeKind::Join(join) if matches!(join.mode, JoinMode::Lookup(_) | JoinMode::Temporal(_)))
+    }
+
+    pub fn is_lookup(&self) -> bool {
+        matches!(self, NodeKind::Join(join) if matches!(join.mode, JoinMode::Lookup(_)))
     }
 
     /// The latest time of the operator's results for the rows up to `time`.
@@ -117,6 +123,31 @@ impl Graph {
     /// Whether a node's output leads to the table of a lookup or temporal join.
     pub fn feeds_table(&self, id: NodeId) -> bool {
         self.reaches(NodeKind::is_table_input)[id]
+    }
+
+    /// For a graph that [awaits its upstream](super::Limits::awaits_upstream): the source stages with the streams of its
+    /// lookup joins, and the stages with their tables, which do not depend on the former.
+    pub fn lookup_stages(&self) -> [BTreeSet<StageId>; 2] {
+        let mut ports = vec![[false; 2]; self.nodes.len()];
+        for (id, node) in self.nodes.iter().enumerate().rev().filter(|_| self.limits.awaits_upstream) {
+            for (port, &input) in node.inputs.iter().enumerate() {
+                ports[input] =
+                    [0, 1].map(|it| ports[input][it] || ports[id][it] || (node.kind.is_lookup() && it == port));
+            }
+        }
+        let (mut streams, mut tables, mut downstream) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        for (node, ports) in self.nodes.iter().zip(&ports) {
+            streams.extend((matches!(node.kind, NodeKind::Scan(_)) && *ports == [true, false]).then_some(node.stage));
+        }
+        for stage in 0..self.stages.len() {
+            let inputs = self.nodes.iter().filter(|node| node.stage == stage).flat_map(|node| &node.inputs);
+            if streams.contains(&stage) || inputs.clone().any(|&input| downstream.contains(&self.nodes[input].stage)) {
+                downstream.insert(stage);
+            } else if self.nodes.iter().zip(&ports).any(|(node, ports)| node.stage == stage && ports[1]) {
+                tables.insert(stage);
+            }
+        }
+        [streams, tables]
     }
 
     /// Whether an operator after a node needs to know when the sources' initial contents have passed.

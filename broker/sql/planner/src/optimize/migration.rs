@@ -46,7 +46,7 @@ pub fn migration(old: &Graph, new: &Graph) -> Result<Migration, Error> {
         nodes.push(migration);
     }
     match old.changing().last() == changing.last() {
-        true => Ok(Migration { nodes }),
+        true => Ok(Migration { nodes, had_cuts: old.has_cuts }),
         false => Err(Error("the kind of query would change".to_owned())),
     }
 }

@@ -19,6 +19,9 @@ use crate::output_channel::OutputChannel;
 /// How soon to check again whether the results have been acknowledged.
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// A writer that is behind counts as such until the next check, so that a tick between two checks has no idle time.
+const BEHIND_LEASE: Duration = Duration::from_secs(2);
+
 /// A task records the watermark in the output after emitting this much for each output partition.
 const RECORDING_INTERVAL_BYTES: usize = 1 << 20;
 
@@ -67,12 +70,15 @@ impl ActiveTask<'_> {
             }
         }
         drop(routes);
-        if is_upstream_behind {
-            // More rows are on their way, so this time does not count toward the idle timeout.
-            self.last_data_at = Instant::now();
-            // Ticks are for all readers of the partition, of which some do not wait.
-            let awaits = task.role.pipeline.awaits_upstream(stage);
-            if awaits { &task.upstream_behind_at } else { &task.last_entry_at }.set(self.last_data_at);
+        // While more rows are on their way, time does not count toward the idle timeout.
+        let now = Instant::now();
+        self.last_data_at = if is_upstream_behind { now } else { self.last_data_at };
+        // Ticks are for all readers of the partition, of which some do not wait.
+        match (task.role.pipeline.awaits_upstream(stage), is_upstream_behind) {
+            (true, true) => task.awaited_until.set(now + BEHIND_LEASE),
+            (true, false) => task.awaited_until.update(|until| until.min(now)),
+            (false, true) => task.last_entry_at.set(now),
+            (false, false) => {}
         }
         let reached = self.writers_watermark.max(self.operator.watermark());
         let Some(watermark) = watermarks.into_iter().min().flatten().filter(|it| *it > reached) else { return Ok(()) };

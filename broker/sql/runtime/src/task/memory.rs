@@ -58,7 +58,8 @@ impl StateAccount {
 
     pub(super) fn measure(&mut self, operator: &Operator) {
         let memory_bytes = operator.memory_bytes();
-        self.budget.set_measured(memory_bytes + operator.spilled_bytes());
+        // Only a later entry frees pending input, so it must not stall the stage.
+        self.budget.set_measured((memory_bytes + operator.spilled_bytes()).saturating_sub(operator.pending_bytes()));
         self.state.set(self.budget.measured_bytes());
         if let Some(share) = &mut self.linear_memory {
             share.set(memory_bytes);

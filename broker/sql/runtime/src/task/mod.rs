@@ -10,6 +10,7 @@ pub(crate) mod faults;
 mod forward;
 mod idle;
 mod load;
+pub(crate) mod lookups;
 mod memory;
 mod paused;
 mod remote;
@@ -47,6 +48,7 @@ use self::memory::StateAccount;
 use self::remote::{STORE_BACKOFF, StoreWait};
 use self::savepoint::Alignment;
 use self::snapshots::Exports;
+use super::Pipelines;
 use super::output_channel::{LostResults, OutputChannel};
 use super::quarantine::Quarantine;
 use super::registry::PipelineRegistry;
@@ -70,6 +72,9 @@ const REBUILD_BACKOFF_RESET: Duration = Duration::from_secs(600);
 #[derive(Clone)]
 pub(super) struct Task {
     pub(super) server: Arc<Server>,
+    pub(super) pipelines: Arc<Pipelines>,
+    /// Set if the stage has the stream of a lookup join.
+    pub(super) lookup_tables: Option<Rc<lookups::LookupTables>>,
     pub(super) status_board: Arc<StatusBoard>,
     pub(super) role: Role,
     pub(super) registry: Arc<PipelineRegistry>,
@@ -77,8 +82,8 @@ pub(super) struct Task {
     /// When the partition's last entry was written or seen. Shared by all tasks that commit ticks
     /// to the partition.
     pub(super) last_entry_at: Rc<Cell<Instant>>,
-    /// When one of those tasks last found that a pipeline upstream owes results.
-    pub(super) upstream_behind_at: Rc<Cell<Instant>>,
+    /// Until when a pipeline upstream owes results, as far as those tasks know.
+    pub(super) awaited_until: Rc<Cell<Instant>>,
     /// Runs the operator on the pipeline's account.
     pub(super) worker: Worker,
     pub(super) quarantine: Arc<Quarantine>,

@@ -45,7 +45,7 @@ impl ActiveTask<'_> {
         let unflushed_ms = self.unflushed_since.map_or(0, |at| duration_to_ms(at.elapsed()));
         let flush_ms = i64::try_from(self.task.server.config().leat_pipeline_flush_ms).unwrap_or(i64::MAX);
         let (task, role) = (self.task, &self.task.role);
-        let awaited_until = role.pipeline.awaits_upstream(role.stage).then(|| task.upstream_behind_at.get());
+        let awaited_until = role.pipeline.awaits_upstream(role.stage).then(|| task.awaited_until.get());
         let inactive_since = awaited_until.into_iter().fold(task.last_entry_at.get(), Instant::max);
         let inactive_ms = duration_to_ms(inactive_since.elapsed());
         // The idle timeout takes effect only through a tick.
@@ -125,7 +125,7 @@ impl ActiveTask<'_> {
     pub(super) async fn tick(&mut self) -> Result<(), TaskExit> {
         let now = Instant::now();
         let since = self.task.last_entry_at.replace(now);
-        let [elapsed_ms, awaited_ms] = [now, self.task.upstream_behind_at.get()]
+        let [elapsed_ms, awaited_ms] = [now, self.task.awaited_until.get().min(now)]
             .map(|until| duration_to_ms(until.saturating_duration_since(since)));
         self.committed_wall_ms = pipeline_ms();
         self.task.commit(&Control::Tick(Tick { elapsed_ms, wall_ms: self.committed_wall_ms, awaited_ms })).await

@@ -22,7 +22,7 @@ use leat_sql_runtime::{CatalogEntry, PipelineState, Pipelines, has_fault};
 
 pub(super) use self::rescale::added_partitions;
 use super::pipeline_topics::{self, TopicOptions};
-use super::stored::{StoredStatement, commit};
+use super::stored::{StoredStatement, commit, has_cuts};
 use super::{Failure, boxed, control, savepoint, topics};
 
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);
@@ -72,6 +72,7 @@ pub(super) async fn run(
     (old, plan): (&CatalogEntry, &PhysicalPlan),
     added_partitions: Option<PartitionsAdded>,
 ) -> Result<Option<Notice>, Failure> {
+    let plan = &plan.with_cuts(plan.has_cuts() || has_cuts(&old.statement));
     check(pipelines, stored, old, plan).await?;
     let delay = boxed(replace(pipelines, caller, stored, (old, plan), added_partitions)).await?;
     if !old.statement.paused {

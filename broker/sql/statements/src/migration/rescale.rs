@@ -12,7 +12,6 @@ use leat_sql_runtime::{CatalogEntry, Pipelines};
 use leat_values::expr::Expr;
 
 use crate::create::CreateAs;
-use crate::progress;
 use crate::stored::StoredStatement;
 
 /// The partitions to add to an existing output. If it keeps another number than the statement names,
@@ -34,7 +33,7 @@ pub(crate) fn added_partitions(
                 "a topic cannot lose partitions, but a pipeline with a new topic can START FROM SAVEPOINT".into()
             );
         }
-        if progress::writers(&pipelines.catalog(&image), topic.id).any(|it| it.statement.name != new.definition.name) {
+        if pipelines.catalog(&image).writers(topic.id).any(|it| it.statement.name != new.definition.name) {
             return Err("another pipeline writes to it".into());
         }
         old.map_or(Ok(()), |old| check_rescalable(pipelines, topic, old, new))?;

@@ -16,7 +16,7 @@ use super::faults;
 use crate::readers::Readers;
 use crate::replace::{self, Continuation};
 use crate::stored::StoredStatement;
-use crate::{EventSender, Failure, ScriptError, boxed, control, progress, reader_schemas, restart, schemas};
+use crate::{EventSender, Failure, ScriptError, boxed, control, reader_schemas, restart, schemas};
 
 /// How the formats of a pipeline would change.
 pub(super) struct Correction<'a> {
@@ -90,7 +90,7 @@ impl<'a> Correction<'a> {
             && output.name == statement.name
             && !statement.paused
             && self.entry.definition().is_some_and(|it| it.view.is_none() && !it.is_materialized_view)
-            && statement.topics.as_ref().is_some_and(|it| progress::writers(self.catalog, it.output).count() == 1)
+            && statement.topics.as_ref().is_some_and(|it| self.catalog.writers(it.output).count() == 1)
             && self.catalog.dependents(statement).is_empty()
             && restart::reads_all_history(server, self.old).await?)
     }

@@ -10,6 +10,7 @@ pub(crate) use self::faults::recent_faults;
 use leat_config::Overrides;
 use leat_metadata::record::ReasonCode;
 use leat_metadata::{ErrorKind, Statement};
+use leat_plan::PhysicalPlan;
 use leat_planner::compile::edition::{LATEST_RULES_VERSION, RULES_SETTING, rules_version};
 use leat_planner::compile::{Action, JOINED_SUFFIX};
 use leat_planner::notice::{Code, Notice};
@@ -43,10 +44,16 @@ pub(super) async fn run(
     }
     if rules >= TARGET_RULES_VERSION {
         let is_converted = boxed(convert(pipelines, name, out)).await?;
-        if let Some(outcome) = boxed(formats::run(pipelines, name, out)).await? {
+        let outcome = boxed(formats::run(pipelines, name, out)).await?;
+        let has_new_cuts = boxed(add_cuts(pipelines, name, out)).await?;
+        if let Some(outcome) = outcome {
             return out.send(Event::Done(outcome)).await;
         }
-        let suffix = if is_converted { ", and now runs as a graph" } else { " already" };
+        let suffix = match (is_converted, has_new_cuts) {
+            (true, _) => ", and now runs as a graph",
+            (false, true) => ", and now writes only the results of whole cuts",
+            (false, false) => " already",
+        };
         return out.send(Event::Done(format!("{name} follows the rules of version {rules}{suffix}."))).await;
     }
     let mut new_settings = statement.settings.clone();
@@ -65,6 +72,21 @@ pub(super) async fn run(
          is incompatible: {reason}."
     )))
     .await
+}
+
+/// Gives cuts to a graph that would get them if it were new. Returns whether it has done so.
+async fn add_cuts(pipelines: &Pipelines, name: &str, out: &EventSender) -> Result<bool, ScriptError> {
+    let (server, catalog) = (&pipelines.server, pipelines.catalog(&pipelines.server.image()));
+    let entry = catalog.pipeline_or_view(name)?;
+    let lacks_cuts = |plan: &&PhysicalPlan| !plan.has_cuts() && crate::create::gets_cuts(server, plan);
+    let Some(plan) = entry.plan.as_ref().filter(lacks_cuts) else { return Ok(false) };
+    if entry.statement.paused {
+        let message = format!("{name} still writes intermediate results: RESUME it, and repeat UPGRADE.");
+        return out.send(Event::Notice(Notice::new(Code::Compatibility, message))).await.map(|()| false);
+    }
+    let stored = StoredStatement::of(server, &entry.statement);
+    let notice = migration::run(pipelines, out.caller(), &stored, (entry, &plan.with_cuts(true)), None).await?;
+    out.send_notices(Vec::from_iter(notice)).await.map(|()| true)
 }
 
 /// Converts a linear pipeline to a graph. Returns false, with a notice, if it stays linear.

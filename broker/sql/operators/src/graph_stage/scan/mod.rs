@@ -78,6 +78,9 @@ pub(super) struct ScanInput {
     open_transactions: BTreeSet<i64>,
     /// Whether a flush precedes `work`.
     flushes_first: bool,
+    /// In a graph with cuts: whether only a full flush ends a step, and whether the current flush does.
+    has_aggregates: bool,
+    ends_step: bool,
     savepoint: u64,
     work: Work,
     /// The offset of the record at which reading waits for [`ScanInput::set_visible_schemas`].
@@ -101,7 +104,8 @@ impl ScanInput {
             NodeKind::Aggregate(aggregate) => Some(graph.limits.defers(aggregate)),
             _ => None,
         });
-        let defers_all = config.flush_rows > 1 && deferrals.min() == Some(true);
+        let defers = deferrals.min();
+        let defers_all = config.flush_rows > 1 && defers == Some(true);
         let decoder =
             RowDecoder::new(source, &config.schemas, config.partition, config.scalar_json, &dataflow.warnings)?;
         Ok(ScanInput {
@@ -134,6 +138,8 @@ impl ScanInput {
             unflushed_rows: 0,
             open_transactions: BTreeSet::new(),
             flushes_first: false,
+            has_aggregates: defers.is_some(),
+            ends_step: false,
             savepoint: 0,
             work: Work::Idle,
             awaiting_offset: None,
@@ -276,6 +282,8 @@ impl ScanInput {
     pub(super) fn push_barrier(&mut self, savepoint: u64) {
         if savepoint > self.savepoint {
             (self.savepoint, self.work) = (savepoint, Work::Savepoint);
+            // A savepoint is a cut, so the step before it must end.
+            self.flushes_first = self.graph.has_cuts;
         }
     }
 
@@ -325,6 +333,9 @@ impl ScanInput {
         if self.awaiting_offset.is_some() {
             return Ok(Fed::AwaitsSchemas);
         }
+        if std::mem::take(&mut self.ends_step) {
+            return Ok(Fed::StepEnd);
+        }
         if std::mem::take(&mut self.flushes_first) {
             self.flush(Flush::All, dataflow);
             return Ok(Fed::Events);
@@ -365,7 +376,7 @@ impl ScanInput {
 
     fn end_entry(&mut self, dataflow: &mut Dataflow) {
         if self.has_buffers {
-            dataflow.start_flush(Flush::Entry);
+            self.start_flush(Flush::Entry, dataflow);
         } else {
             self.flush(Flush::All, dataflow);
         }
@@ -378,6 +389,11 @@ impl ScanInput {
         // The table of a batch query can come from operators that wait for the end.
         let is_loaded = if self.graph.is_batch { watermark == i64::MAX } else { self.is_loaded };
         dataflow.send_progress(VERTEX, Progress { watermark, is_loaded });
+        self.start_flush(flush, dataflow);
+    }
+
+    fn start_flush(&mut self, flush: Flush, dataflow: &mut Dataflow) {
+        self.ends_step = self.graph.has_cuts && (flush == Flush::All || !self.has_aggregates);
         dataflow.start_flush(flush);
     }
 

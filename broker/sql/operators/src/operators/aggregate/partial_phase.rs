@@ -316,7 +316,7 @@ impl Operator for PartialPhase {
     }
 
     fn on_flush(&mut self, flush: Flush, cx: &mut Context<'_>) -> StepResult {
-        let is_complete = flush == Flush::All && !self.is_batch;
+        let is_complete = flush != Flush::Entry && !self.is_batch;
         let step = if is_complete || self.is_due(cx) { self.drain(cx.out)? } else { Step::Done };
         if is_complete {
             self.buffer.release();

@@ -48,8 +48,21 @@ pub(super) struct Outcome<'a> {
     /// The key's row, or if it is deleted, the row that was retracted last.
     pub(super) row: Row<'a>,
     pub(super) is_deleted: bool,
-    /// The time of the last change.
+    /// The time of the last change, and its index.
     pub(super) time: i64,
+    last: usize,
+}
+
+/// The rows of a key whose changes do not cancel, each with the sum of its weights, from the last change to the first.
+pub(super) type NetRows<'a> = Vec<(&'a [u8], i64)>;
+
+/// Adds an earlier change.
+pub(super) fn add_net<'a>(net: &mut NetRows<'a>, row: &'a [u8], weight: i64) {
+    match net.iter().rposition(|(other, _)| *other == row) {
+        Some(index) if net[index].1.saturating_add(weight) == 0 => drop(net.remove(index)),
+        Some(index) => net[index].1 = net[index].1.saturating_add(weight),
+        None => net.push((row, weight)),
+    }
 }
 
 impl ChangeBuffer {
@@ -137,8 +150,20 @@ impl ChangeBuffer {
             let mut changes = std::iter::successors(Some(last), |&index| self.links[index].previous);
             let live = changes.find(|&index| self.links[index].live_copies > 0);
             let (row, _) = self.rows.get(live.unwrap_or(last))?;
-            Some(Outcome { row, is_deleted: live.is_none(), time: self.rows.metas()[last].time })
+            Some(Outcome { row, is_deleted: live.is_none(), time: self.rows.metas()[last].time, last })
         })
+    }
+
+    /// Sets `net` to the changes of an outcome. It is empty if they leave the key as it was.
+    pub(super) fn net_rows<'a>(&'a self, outcome: &Outcome<'_>, net: &mut NetRows<'a>) {
+        net.clear();
+        let changes = std::iter::successors(Some(outcome.last), |&index| self.links[index].previous);
+        changes.filter_map(|index| self.rows.get(index)).for_each(|(row, meta)| add_net(net, row.bytes(), meta.weight));
+    }
+
+    /// Whether an outcome must be written even if its key changes again.
+    pub(super) fn is_kept_outcome(&self, outcome: &Outcome<'_>) -> bool {
+        self.is_kept(outcome.last)
     }
 
     pub(super) fn clear(&mut self) {

@@ -4,6 +4,7 @@ mod changes;
 mod columns_header;
 mod deletions;
 mod envelope;
+mod net_changes;
 
 use bytes::Bytes;
 use leat_formats::encoder::UnwritableResult;
@@ -15,10 +16,11 @@ use leat_protocol::records::Header;
 use leat_rows::codec::{CorruptState, Reader, tag};
 use leat_rows::{Batch, Meta, Row};
 
-use self::changes::ChangeBuffer;
+use self::changes::{ChangeBuffer, NetRows};
 use self::columns_header::ColumnsHeader;
 use self::deletions::Deletions;
 use self::envelope::EnvelopeBuilder;
+use self::net_changes::NetChanges;
 use super::Built;
 use crate::operator::{Context, Flush, Operator, Setup, Step, StepResult};
 use crate::partition;
@@ -33,10 +35,20 @@ struct SinkOperator {
     records: RecordBuilder,
     /// `None` if the input is append-only, or each change is written in an envelope.
     changes: Option<ChangeBuffer>,
-    deletions: Deletions,
+    overflow: Overflow,
+    writes_every_update: bool,
     /// The next input row, and how many of its copies are emitted.
     next_row: usize,
     emitted_copies: i64,
+}
+
+/// What waits in the store once the change buffer is full.
+#[derive(Debug)]
+enum Overflow {
+    /// Updates are written at once. Running pipelines of earlier releases must repeat that in a replay.
+    Deletions(Deletions),
+    /// Nothing is written before the cut ends.
+    Cut(NetChanges),
 }
 
 #[derive(Debug)]
@@ -112,9 +124,19 @@ pub(super) fn build(sink: &Sink, setup: &Setup) -> Built {
         is_placed: setup.is_lowered && sink.output.placement != Placement::RecordKey,
         deletes_unwritable: setup.reconciles_tables && (is_changing || !setup.deletion_columns.is_empty()),
     };
-    let deletions = Deletions::new(setup.table(0), input.len(), key_columns.clone());
+    let overflow = match setup.has_cuts {
+        true => Overflow::Cut(NetChanges::new(setup.table(0), input.len(), key_columns.clone())),
+        false => Overflow::Deletions(Deletions::new(setup.table(0), input.len(), key_columns.clone())),
+    };
     let changes = is_changing.then(|| ChangeBuffer::new(input.len(), key_columns, sink.is_final, setup.is_lowered));
-    Ok(Box::new(SinkOperator { records, changes, deletions, next_row: 0, emitted_copies: 0 }))
+    Ok(Box::new(SinkOperator {
+        records,
+        changes,
+        overflow,
+        writes_every_update: setup.writes_every_update,
+        next_row: 0,
+        emitted_copies: 0,
+    }))
 }
 
 impl Operator for SinkOperator {
@@ -147,14 +169,18 @@ impl Operator for SinkOperator {
         Ok(Step::Done)
     }
 
-    fn on_flush(&mut self, _flush: Flush, cx: &mut Context<'_>) -> StepResult {
+    fn on_flush(&mut self, flush: Flush, cx: &mut Context<'_>) -> StepResult {
+        if matches!(self.overflow, Overflow::Cut(_)) && flush != Flush::Cut {
+            return Ok(Step::Done);
+        }
         self.emit_changes(true, cx)?;
         self.records.columns_header.iter_mut().for_each(ColumnsHeader::reset);
-        let deleted = self.deletions.take(cx.state)?;
-        for (row, meta) in deleted.iter() {
-            emit(self.records.retraction(row, meta.time), row, meta, cx)?;
-        }
-        Ok(if deleted.is_empty() { Step::Done } else { Step::Yield })
+        let stored = match &mut self.overflow {
+            Overflow::Deletions(deletions) => deletions.take(cx.state)?,
+            Overflow::Cut(changes) => changes.take(cx.state)?,
+        };
+        stored.iter().try_for_each(|(row, meta)| self.records.emit_change(row, meta, cx))?;
+        Ok(if stored.is_empty() { Step::Done } else { Step::Yield })
     }
 
     fn memory_bytes(&self) -> usize {
@@ -166,17 +192,30 @@ impl SinkOperator {
     /// Empties the buffer. Before the flush, a deleted key may still get a new row.
     fn emit_changes(&mut self, is_flush: bool, cx: &mut Context<'_>) -> Result<(), StageError> {
         let Some(changes) = &mut self.changes else { return Ok(()) };
+        let mut net = NetRows::new();
         for outcome in changes.outcomes() {
-            if outcome.is_deleted && !is_flush {
-                self.deletions.add(cx.state, outcome.row, outcome.time)?;
-                continue;
+            match &mut self.overflow {
+                Overflow::Deletions(deletions) if outcome.is_deleted && !is_flush => {
+                    deletions.add(cx.state, outcome.row, outcome.time)?;
+                    continue;
+                }
+                Overflow::Deletions(deletions) => deletions.cancel(cx.state, outcome.row)?,
+                Overflow::Cut(stored) => {
+                    changes.net_rows(&outcome, &mut net);
+                    if net.is_empty() && (outcome.is_deleted || !self.writes_every_update) {
+                        continue;
+                    }
+                    if !changes.is_kept_outcome(&outcome) && (!is_flush || stored.is_used()) {
+                        stored.add(cx.state, outcome.row, outcome.time, &net)?;
+                        continue;
+                    }
+                    if stored.is_used() {
+                        stored.remove(cx.state, outcome.row)?;
+                    }
+                }
             }
-            self.deletions.cancel(cx.state, outcome.row)?;
             let meta = Meta::new(if outcome.is_deleted { -1 } else { 1 }, outcome.time);
-            match outcome.is_deleted {
-                true => emit(self.records.retraction(outcome.row, outcome.time), outcome.row, &meta, cx)?,
-                false => self.records.emit_upsert(outcome.row, &meta, cx)?,
-            }
+            self.records.emit_change(outcome.row, &meta, cx)?;
         }
         changes.clear();
         Ok(())
@@ -221,6 +260,15 @@ impl RecordBuilder {
     fn rejects(&self, row: Row<'_>, meta: &Meta) -> bool {
         let needs_timestamp = self.timestamp.is_some() && meta.record.is_some() && meta.weight > 0;
         needs_timestamp && !self.is_deleted(row) && self.own_timestamp(row).is_none()
+    }
+
+    #[inline]
+    fn emit_change(&mut self, row: Row<'_>, meta: &Meta, cx: &mut Context<'_>) -> Result<(), CorruptState> {
+        if meta.weight < 0 {
+            emit(self.retraction(row, meta.time), row, meta, cx)
+        } else {
+            self.emit_upsert(row, meta, cx)
+        }
     }
 
     #[inline]

@@ -1,0 +1,184 @@
+//! The records that a graph with cuts exchanges, besides those of every graph.
+//!
+//! ```text
+//!   19 end of step  step                                                      a task to its receivers
+//!   20 report       step | cut uint | count, partition uint ... | broadcasts   a task to the sequencer
+//!   21 cut          number uint | count, step ... | broadcasts                 the sequencer to a receiver
+//!   step            sender's stage uint | its partition uint | number uint
+//!   broadcasts      count, a record of progress or a barrier as bytes ...
+//! ```
+
+use leat_plan::graph::StageId;
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_len, put_uint};
+
+use crate::graph_stage::message::index;
+
+const END_OF_STEP: u8 = 19;
+const REPORT: u8 = 20;
+const CUT: u8 = 21;
+
+/// One partition of a stage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Task {
+    pub(super) stage: StageId,
+    pub(super) partition: usize,
+}
+
+/// What a task has sent between two points at which it held nothing back. It numbers its steps from 1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) sender: Task,
+    pub(super) number: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Report {
+    pub(super) step: Step,
+    /// The cut whose results the step has; 0 if it has those of new records or of a tick.
+    pub(super) cut: u64,
+    /// The partitions of the internal topic that have rows of the step.
+    pub(super) targets: Vec<i32>,
+    /// The records for all partitions of a stage.
+    pub(super) broadcasts: Vec<Vec<u8>>,
+}
+
+/// The part of a cut for one receiver. Cuts are numbered from 1.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Cut {
+    pub(super) number: u64,
+    pub(super) steps: Vec<Step>,
+    pub(super) broadcasts: Vec<Vec<u8>>,
+}
+
+pub(super) fn put_list<T>(out: &mut Vec<u8>, items: impl ExactSizeIterator<Item = T>, put: impl Fn(&mut Vec<u8>, T)) {
+    put_len(out, items.len());
+    items.for_each(|item| put(out, item));
+}
+
+pub(super) fn read_list<'a, T, List: FromIterator<T>>(
+    reader: &mut Reader<'a>,
+    read: impl Fn(&mut Reader<'a>) -> Result<T, CorruptState>,
+) -> Result<List, CorruptState> {
+    (0..reader.len()?).map(|_| read(reader)).collect()
+}
+
+pub(super) fn put_records(out: &mut Vec<u8>, records: &[Vec<u8>]) {
+    put_list(out, records.iter(), |out, record| put_bytes(out, record));
+}
+
+pub(super) fn read_records(reader: &mut Reader<'_>) -> Result<Vec<Vec<u8>>, CorruptState> {
+    read_list(reader, |reader| reader.bytes().map(<[u8]>::to_vec))
+}
+
+pub(super) fn put_partition(out: &mut Vec<u8>, partition: &i32) {
+    put_uint(out, partition.unsigned_abs().into());
+}
+
+pub(super) fn read_partition(reader: &mut Reader<'_>) -> Result<i32, CorruptState> {
+    index(reader).map(|partition| partition as i32)
+}
+
+/// Reads a whole record; `None` if it is of another kind.
+fn decode<T>(
+    value: &[u8],
+    kind: u8,
+    read: impl FnOnce(&mut Reader<'_>) -> Result<T, CorruptState>,
+) -> Result<Option<T>, CorruptState> {
+    let Some(body) = value.strip_prefix(&[kind]) else { return Ok(None) };
+    let mut reader = Reader::new(body);
+    let message = read(&mut reader)?;
+    reader.expect_end().map(|()| Some(message))
+}
+
+impl Task {
+    /// As the owner of a group in the store.
+    pub(super) fn id(self) -> u64 {
+        (self.stage as u64) << 32 | self.partition as u64
+    }
+
+    pub(super) fn put(self, out: &mut Vec<u8>) {
+        put_uint(out, self.stage as u64);
+        put_uint(out, self.partition as u64);
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Task, CorruptState> {
+        Ok(Task { stage: index(reader)?, partition: index(reader)? })
+    }
+}
+
+impl Step {
+    fn put(self, out: &mut Vec<u8>) {
+        self.sender.put(out);
+        put_uint(out, self.number);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Step, CorruptState> {
+        Ok(Step { sender: Task::read(reader)?, number: reader.uint()? })
+    }
+
+    pub(super) fn encode_end(self) -> Vec<u8> {
+        let mut out = vec![END_OF_STEP];
+        self.put(&mut out);
+        out
+    }
+
+    pub(super) fn decode_end(value: &[u8]) -> Result<Option<Step>, CorruptState> {
+        decode(value, END_OF_STEP, Step::read)
+    }
+}
+
+impl Report {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut out = vec![REPORT];
+        self.step.put(&mut out);
+        put_uint(&mut out, self.cut);
+        put_list(&mut out, self.targets.iter(), put_partition);
+        put_records(&mut out, &self.broadcasts);
+        out
+    }
+
+    pub(super) fn decode(value: &[u8]) -> Result<Report, CorruptState> {
+        let report = decode(value, REPORT, |reader| {
+            let (step, cut) = (Step::read(reader)?, reader.uint()?);
+            Ok(Report { step, cut, targets: read_list(reader, read_partition)?, broadcasts: read_records(reader)? })
+        });
+        report?.ok_or(CorruptState("a record is not for the sequencer"))
+    }
+}
+
+impl Cut {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut out = vec![CUT];
+        put_uint(&mut out, self.number);
+        put_list(&mut out, self.steps.iter(), |out, step| step.put(out));
+        put_records(&mut out, &self.broadcasts);
+        out
+    }
+
+    pub(super) fn decode(value: &[u8]) -> Result<Option<Cut>, CorruptState> {
+        decode(value, CUT, |reader| {
+            Ok(Cut { number: reader.uint()?, steps: read_list(reader, Step::read)?, broadcasts: read_records(reader)? })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_bytes_round_trip_and_truncated_ones_are_errors() {
+        let (step, broadcasts) = (Step { sender: Task { stage: 1, partition: 2 }, number: 3 }, vec![vec![17, 9]]);
+        assert_eq!(step.encode_end(), [19, 1, 2, 3]);
+        assert_eq!(Step::decode_end(&[19, 1, 2, 3]), Ok(Some(step)));
+
+        let report = Report { step, cut: 4, targets: vec![5, 6], broadcasts: broadcasts.clone() };
+        let golden = [20, 1, 2, 3, 4, 2, 5, 6, 1, 2, 17, 9];
+        assert_eq!((report.encode(), Report::decode(&golden)), (golden.to_vec(), Ok(report)));
+        assert!((0..golden.len()).all(|len| Report::decode(&golden[..len]).is_err()));
+
+        let (cut, golden) = (Cut { number: 4, steps: vec![step], broadcasts }, [21, 4, 1, 1, 2, 3, 1, 2, 17, 9]);
+        assert_eq!((cut.encode(), Cut::decode(&golden)), (golden.to_vec(), Ok(Some(cut))));
+        assert!((1..golden.len()).all(|len| Cut::decode(&golden[..len]).is_err()));
+    }
+}

@@ -1,0 +1,75 @@
+//! Divides what a task sends into steps. Rows go to their receivers at once. Progress and barriers go with
+//! the step's report, so they cost one record however many receivers there are.
+
+use std::collections::BTreeSet;
+
+use leat_plan::graph::Layout;
+use leat_rows::codec::put_uint;
+use leat_state::Store;
+
+use super::Area;
+use super::message::{
+    Report, Step, Task, put_list, put_partition, put_records, read_list, read_partition, read_records,
+};
+use crate::graph_stage::StageConfig;
+use crate::graph_stage::exchange::emission;
+use crate::stage::{Emission, StageError, Target};
+
+#[derive(Debug)]
+pub(in crate::graph_stage) struct Outbox {
+    sequencer: i32,
+    last_step: Step,
+    /// Those of the current step.
+    targets: BTreeSet<i32>,
+    broadcasts: Vec<Vec<u8>>,
+}
+
+impl Outbox {
+    /// `None` if the graph has no cuts, or the stage sends to no other.
+    pub(in crate::graph_stage) fn new(config: &StageConfig) -> Option<Outbox> {
+        let sequencer = Layout::new(&config.graph, config.output_partitions).sequencer()?;
+        let sender = Task { stage: config.stage, partition: config.partition.unsigned_abs() as usize };
+        (config.stage != config.graph.last_stage() && Some(config.stage) != config.graph.sequencer()).then(|| Outbox {
+            sequencer,
+            last_step: Step { sender, number: 0 },
+            targets: BTreeSet::new(),
+            broadcasts: Vec::new(),
+        })
+    }
+
+    /// Adds the emissions from `first` on to the current step, and takes the broadcasts out of them.
+    pub(in crate::graph_stage) fn add(&mut self, out: &mut Vec<Emission>, first: usize) {
+        let broadcasts = out.extract_if(first.., |it| it.target == Target::Merge(self.sequencer));
+        self.broadcasts.extend(broadcasts.filter_map(|it| it.value));
+        let partition = |it: &Emission| if let Target::Merge(partition) = it.target { Some(partition) } else { None };
+        self.targets.extend(out[first..].iter().filter_map(partition));
+    }
+
+    /// Ends the current step. See [`Report::cut`]: the sequencer waits for those of a cut, even if they are empty.
+    pub(in crate::graph_stage) fn end_step(&mut self, cut: u64, out: &mut Vec<Emission>) {
+        if cut == 0 && self.targets.is_empty() && self.broadcasts.is_empty() {
+            return;
+        }
+        self.last_step.number += 1;
+        let (step, targets) = (self.last_step, Vec::from_iter(std::mem::take(&mut self.targets)));
+        out.extend(targets.iter().map(|&partition| emission(partition, step.encode_end())));
+        let report = Report { step, cut, targets, broadcasts: std::mem::take(&mut self.broadcasts) };
+        out.push(emission(self.sequencer, report.encode()));
+    }
+
+    pub(in crate::graph_stage) fn save(&self, store: &mut Store) -> Result<(), StageError> {
+        let mut state = Vec::new();
+        put_uint(&mut state, self.last_step.number);
+        put_list(&mut state, self.targets.iter(), put_partition);
+        put_records(&mut state, &self.broadcasts);
+        Area::Outbox.save(store, &state)
+    }
+
+    pub(in crate::graph_stage) fn restore(&mut self, store: &mut Store) -> Result<(), StageError> {
+        Area::Outbox.restore(store, |reader| {
+            (self.last_step.number, self.targets) = (reader.uint()?, read_list(reader, read_partition)?);
+            self.broadcasts = read_records(reader)?;
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,332 @@
+//! The task that decides the cuts of a pipeline. A cut has the steps that the sources have reported since
+//! the previous one, so an idle partition takes no part.
+//!
+//! A stage is sent a cut once the stages before it have reported their results of it. Only the partitions
+//! with rows or progress get it. Any number of cuts can be on their way through the stages.
+
+mod alignment;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+
+use leat_plan::graph::{Layout, NodeKind, StageId};
+use leat_protocol::records::RecordIter;
+use leat_rows::codec::{CorruptState, Reader, put_uint};
+use leat_state::{Entries, Store};
+
+use self::alignment::Alignment;
+use super::Area;
+use super::message::{Cut, Report, Step, Task, put_list, read_list};
+use crate::graph_stage::StageConfig;
+use crate::graph_stage::exchange::emission;
+use crate::graph_stage::message::{self, Body};
+use crate::graph_stage::receiver::Fed;
+use crate::stage::{Emission, StageError};
+
+/// A cut ends at a tick, or with this many steps. The cuts of a replay must be the same, so this cannot change.
+const STEPS_MAX: u64 = 256;
+
+const PAGE_LEN: usize = 1024;
+
+/// An exchange stage.
+#[derive(Debug)]
+struct Stage {
+    id: StageId,
+    partitions: Range<i32>,
+    /// The slots of its exchanges.
+    slots: Vec<u32>,
+    /// The stages that send to it.
+    senders: BTreeSet<StageId>,
+    /// The stage that writes the results has nothing to report.
+    reports: bool,
+    /// The first cut that it has not been sent.
+    next_cut: u64,
+}
+
+#[derive(Debug)]
+pub(in crate::graph_stage) struct Sequencer {
+    stages: Vec<Stage>,
+    /// The cut that takes new steps, and how many it has.
+    open_cut: u64,
+    open_steps: u64,
+    steps_max: u64,
+    /// Keeps the stored reports of a cut in the order of the log.
+    report_count: u64,
+    /// The last cut that each task of an exchange stage has reported.
+    applied: BTreeMap<Task, u64>,
+    alignment: Alignment,
+    /// The savepoints whose barriers have not been sent to all stages, each with its cut.
+    savepoints: VecDeque<(u64, u64)>,
+    entry: Option<RecordIter>,
+}
+
+/// The key of an entry that belongs to a cut.
+fn key(cut: u64, index: u64) -> [u8; 16] {
+    (u128::from(cut) << 64 | u128::from(index)).to_be_bytes()
+}
+
+fn split_key(key: &[u8]) -> Result<(u64, u64), CorruptState> {
+    let key = u128::from_be_bytes(key.try_into().map_err(|_| CorruptState("a key of the sequencer is invalid"))?);
+    Ok(((key >> 64) as u64, key as u64))
+}
+
+impl Stage {
+    fn receives(&self, broadcast: &[u8]) -> bool {
+        message::decode(broadcast).is_ok_and(|(channel, _)| self.slots.contains(&channel.slot))
+    }
+}
+
+impl Sequencer {
+    pub(in crate::graph_stage) fn new(config: &StageConfig) -> Sequencer {
+        let (graph, source_count) = (&config.graph, config.graph.scans().count());
+        let layout = Layout::new(graph, config.output_partitions);
+        let stage = |id: StageId| {
+            let nodes = graph.nodes.iter().enumerate();
+            let exchanges = nodes.filter(|(_, node)| node.stage == id && matches!(node.kind, NodeKind::Exchange(_)));
+            Stage {
+                id,
+                partitions: layout.partitions(id),
+                slots: exchanges.clone().map(|(node, _)| graph.slot(node)).collect(),
+                senders: exchanges.flat_map(|(_, node)| &node.inputs).map(|&input| graph.nodes[input].stage).collect(),
+                reports: id != graph.last_stage(),
+                next_cut: 1,
+            }
+        };
+        Sequencer {
+            stages: (source_count..graph.stages.len()).map(stage).collect(),
+            open_cut: 1,
+            open_steps: 0,
+            steps_max: if config.writes_every_update() { 1 } else { STEPS_MAX },
+            report_count: 0,
+            applied: BTreeMap::new(),
+            alignment: Alignment::new(source_count),
+            savepoints: VecDeque::new(),
+            entry: None,
+        }
+    }
+
+    pub(in crate::graph_stage) fn push_entry(&mut self, records: RecordIter) {
+        self.entry = Some(records);
+    }
+
+    /// Whether a tick would end a cut.
+    pub(in crate::graph_stage) fn has_open_cut(&self) -> bool {
+        self.open_steps > 0
+    }
+
+    pub(in crate::graph_stage) fn end_cut(&mut self) {
+        (self.open_cut, self.open_steps) = (self.open_cut + u64::from(self.has_open_cut()), 0);
+    }
+
+    pub(in crate::graph_stage) fn aligning_savepoint(&self) -> Option<u64> {
+        self.alignment.savepoint()
+    }
+
+    pub(in crate::graph_stage) fn abort_alignment(&mut self, savepoint: u64) {
+        self.alignment.abort(savepoint);
+    }
+
+    /// Handles one report, or sends one cut to one stage.
+    pub(in crate::graph_stage) fn feed(
+        &mut self,
+        store: &mut Store,
+        out: &mut Vec<Emission>,
+    ) -> Result<Fed, StageError> {
+        if let Some(report) = self.alignment.next_released(store)? {
+            self.receive(&report, store)?;
+        } else if let Some(mut records) = self.entry.take() {
+            if let Some(record) = records.next_ref() {
+                let record = record.map_err(|_| CorruptState("an exchanged record is invalid"))?;
+                self.receive(record.value.unwrap_or_default(), store)?;
+                self.entry = Some(records);
+            }
+        } else if let Some(&(savepoint, cut)) = self.savepoints.front()
+            && self.stages.iter().all(|stage| stage.next_cut > cut)
+        {
+            // Only now, since a task stops at the savepoint of a migration.
+            self.savepoints.pop_front();
+            return Ok(Fed::Savepoint(savepoint));
+        } else {
+            let Some(stage) = self.ready_stage(store)? else { return Ok(Fed::Nothing) };
+            self.send_next_cut(stage, store, out)?;
+        }
+        Ok(Fed::Events)
+    }
+
+    fn receive(&mut self, value: &[u8], store: &mut Store) -> Result<(), StageError> {
+        let report = Report::decode(value)?;
+        if report.cut != 0 {
+            self.applied.insert(report.step.sender, report.cut);
+        }
+        let (reports, savepoint) = self.alignment.admit(report, store)?;
+        reports.iter().try_for_each(|report| self.add(report, store))?;
+        self.savepoints.extend(savepoint.map(|savepoint| (savepoint, self.open_cut)));
+        if savepoint.is_some() || self.open_steps >= self.steps_max {
+            self.end_cut();
+        }
+        Ok(())
+    }
+
+    /// The cut that a step goes into.
+    fn cut_of(&self, report: &Report) -> u64 {
+        let sender = report.step.sender;
+        if self.stages.iter().all(|stage| stage.id != sender.stage) {
+            return self.open_cut;
+        }
+        // The results of a tick must be in every cut that their task applies later, above all in a savepoint's.
+        let own = if report.cut == 0 { self.applied.get(&sender).map_or(1, |cut| cut + 1) } else { report.cut };
+        let receivers = self.stages.iter().filter(|stage| stage.senders.contains(&sender.stage));
+        receivers.map(|stage| stage.next_cut).fold(own, u64::max).min(self.open_cut)
+    }
+
+    /// Stores a report for each stage that has to apply its step.
+    fn add(&mut self, report: &Report, store: &mut Store) -> Result<(), StageError> {
+        let (value, cut) = (report.encode(), self.cut_of(report));
+        for stage in &self.stages {
+            if report.targets.iter().any(|it| stage.partitions.contains(it))
+                || report.broadcasts.iter().any(|it| stage.receives(it))
+            {
+                store.put(Area::Steps.of(stage.id as u64).group(), &key(cut, self.report_count), &value)?;
+            }
+        }
+        self.report_count += 1;
+        self.open_steps += u64::from(cut == self.open_cut);
+        Ok(())
+    }
+
+    /// The index of a stage whose next cut has ended, and has been applied by all its senders.
+    fn ready_stage(&self, store: &mut Store) -> Result<Option<usize>, StageError> {
+        let mut unapplied: Vec<(StageId, u64)> = Vec::new();
+        for (index, stage) in self.stages.iter().enumerate() {
+            let senders = unapplied.iter().filter(|(sender, _)| stage.senders.contains(sender));
+            if stage.next_cut < senders.map(|(_, cut)| *cut).fold(self.open_cut, u64::min) {
+                return Ok(Some(index));
+            }
+            unapplied.push((stage.id, self.first_unapplied_cut(stage, store)?));
+        }
+        Ok(None)
+    }
+
+    fn first_unapplied_cut(&self, stage: &Stage, store: &mut Store) -> Result<u64, StageError> {
+        let (place, mut first) = (Area::Outstanding.of(stage.id as u64), Entries::default());
+        loop {
+            store.scan(place.group(), &[], 1, &mut first)?;
+            let Some((key, _)) = first.get(0) else { return Ok(stage.next_cut) };
+            let (cut, partition) = split_key(key)?;
+            let task = Task { stage: stage.id, partition: partition as usize };
+            if self.applied.get(&task).is_none_or(|applied| *applied < cut) {
+                return Ok(cut);
+            }
+            store.delete(place.group(), key)?;
+        }
+    }
+
+    fn send_next_cut(&mut self, stage: usize, store: &mut Store, out: &mut Vec<Emission>) -> Result<(), StageError> {
+        let stage = &mut self.stages[stage];
+        let (number, place, mut page) = (stage.next_cut, Area::Steps.of(stage.id as u64), Entries::default());
+        let (mut steps, mut broadcasts) = (BTreeMap::<i32, Vec<Step>>::new(), BTreeMap::new());
+        // The first page is short, since most of what follows it can belong to later cuts.
+        for limit in std::iter::successors(Some(4), |limit| Some(PAGE_LEN.min(2 * limit))) {
+            let has_more = store.scan(place.group(), &[], limit, &mut page)?;
+            let (len, end) = (page.len(), key(number + 1, 0));
+            page.truncate(page.iter().take_while(|(key, _)| *key < &end[..]).count());
+            for (_, value) in page.iter() {
+                let report = Report::decode(value)?;
+                for &target in report.targets.iter().filter(|it| stage.partitions.contains(it)) {
+                    steps.entry(target).or_default().push(report.step);
+                }
+                for record in report.broadcasts.into_iter().filter(|it| stage.receives(it)) {
+                    // A sender's last progress replaces its earlier ones, and precedes all barriers.
+                    let (channel, body) = message::decode(&record)?;
+                    broadcasts.insert((matches!(body, Body::Barrier { .. }), channel), record);
+                }
+            }
+            store.delete_all(place.group(), &page)?;
+            if !has_more || page.len() < len {
+                break;
+            }
+        }
+        let mut cut = Cut { number, steps: Vec::new(), broadcasts: broadcasts.into_values().collect() };
+        for (partition, index) in stage.partitions.clone().zip(0..) {
+            cut.steps = steps.remove(&partition).unwrap_or_default();
+            if !cut.steps.is_empty() || !cut.broadcasts.is_empty() {
+                out.push(emission(partition, cut.encode()));
+                if stage.reports {
+                    store.put(Area::Outstanding.of(stage.id as u64).group(), &key(number, index), &[])?;
+                }
+            }
+        }
+        stage.next_cut += 1;
+        Ok(())
+    }
+
+    pub(in crate::graph_stage) fn save(&self, store: &mut Store) -> Result<(), StageError> {
+        let (mut state, next_cuts) = (Vec::new(), self.stages.iter().map(|stage| stage.next_cut));
+        let numbers = [self.open_cut, self.open_steps, self.report_count].into_iter().chain(next_cuts);
+        numbers.for_each(|number| put_uint(&mut state, number));
+        put_list(&mut state, self.applied.iter(), |out, (task, &cut)| {
+            task.put(out);
+            put_uint(out, cut);
+        });
+        put_list(&mut state, self.savepoints.iter(), |out, &(savepoint, cut)| {
+            put_uint(out, savepoint);
+            put_uint(out, cut);
+        });
+        self.alignment.save(&mut state);
+        Area::Sequencer.save(store, &state)
+    }
+
+    pub(in crate::graph_stage) fn restore(&mut self, store: &mut Store) -> Result<(), StageError> {
+        Area::Sequencer.restore(store, |reader: &mut Reader<'_>| {
+            (self.open_cut, self.open_steps, self.report_count) = (reader.uint()?, reader.uint()?, reader.uint()?);
+            for stage in &mut self.stages {
+                stage.next_cut = reader.uint()?;
+            }
+            self.applied = read_list(reader, |reader| Ok((Task::read(reader)?, reader.uint()?)))?;
+            self.savepoints = read_list(reader, |reader| Ok((reader.uint()?, reader.uint()?)))?;
+            self.alignment.restore(reader)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use leat_state::Backend;
+
+    use super::*;
+
+    #[test]
+    fn the_results_of_a_tick_go_into_the_cut_that_their_task_applies_next() {
+        let stage = |id: StageId| Stage {
+            id,
+            partitions: id as i32 - 1..id as i32,
+            slots: Vec::new(),
+            senders: BTreeSet::from([id - 1]),
+            reports: id == 1,
+            next_cut: 1,
+        };
+        let mut sequencer = Sequencer {
+            stages: vec![stage(1), stage(2)],
+            open_cut: 1,
+            open_steps: 0,
+            steps_max: 1,
+            report_count: 0,
+            applied: BTreeMap::new(),
+            alignment: Alignment::new(1),
+            savepoints: VecDeque::new(),
+            entry: None,
+        };
+        let (mut store, mut out) = (Store::new(Backend::in_memory(1 << 20)), Vec::new());
+        let step = |stage, number| Step { sender: Task { stage, partition: 0 }, number };
+        // A source's step, then a tick of its receiver, and then that receiver's report of the first cut.
+        for (step, cut, targets) in [(step(0, 1), 0, vec![0]), (step(1, 1), 0, vec![1]), (step(1, 2), 1, Vec::new())] {
+            sequencer.receive(&Report { step, cut, targets, broadcasts: Vec::new() }.encode(), &mut store).unwrap();
+            while sequencer.feed(&mut store, &mut out).unwrap() != Fed::Nothing {}
+        }
+        let cuts = Vec::from_iter(out.iter().map(|it| Cut::decode(it.value.as_ref().unwrap()).unwrap().unwrap()));
+        assert_eq!(
+            Vec::from_iter(cuts.iter().map(|cut| (cut.number, cut.steps[0]))),
+            [(1, step(0, 1)), (1, step(1, 1))]
+        );
+    }
+}

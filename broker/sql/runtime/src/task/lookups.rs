@@ -1,0 +1,184 @@
+//! Lets a lookup join see every table row that was acknowledged before its stream row.
+//!
+//! The stream's task sends its rows only once the table's tasks, and all pipelines that compute the table,
+//! have delivered what was in their inputs. That delays its emissions and changes none, so nothing of it
+//! is in a log. The tasks of a pipeline on one node share these checks.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::time::{Duration, Instant};
+
+use futures_util::future::try_join_all;
+use leat_pipeline::operator::{OperatorId, Pipeline};
+use leat_plan::Stage;
+use leat_sql_catalog::{Catalog, CatalogEntry, StageTasks};
+use leat_storage::GroupId;
+use tokio::sync::Mutex;
+
+use super::Task;
+use super::stall::STALL_POLL_INTERVAL;
+use crate::tables::TRANSACTION_TIMEOUT;
+use crate::{StageReport, reports};
+
+/// Checks are this far apart for each partition that they ask, which limits their cost.
+const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(250);
+
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
+
+/// A longer wait is shown as a stall.
+const REPORTED_WAIT_MIN: Duration = Duration::from_secs(5);
+
+/// The [`LookupTables`] of this node, by the numbers of their pipelines.
+#[derive(Debug, Default)]
+pub(crate) struct Lookups(RefCell<BTreeMap<u64, Weak<LookupTables>>>);
+
+/// How far the tables of a pipeline's lookup joins have come.
+#[derive(Debug, Default)]
+pub(crate) struct LookupTables {
+    /// The task that holds the lock checks for all.
+    last_check: Mutex<Check>,
+    /// What that task is waiting for.
+    awaited: RefCell<String>,
+}
+
+#[derive(Debug, Default)]
+struct Check {
+    /// All that was acknowledged before then has arrived.
+    started_at: Option<Instant>,
+    /// The offset up to which each task had delivered.
+    delivered: BTreeMap<OperatorId, i64>,
+}
+
+impl Lookups {
+    /// `None` unless the stage reads the stream of a lookup join.
+    pub(crate) fn tables_for(&self, pipeline: &Pipeline, stage: Stage) -> Option<Rc<LookupTables>> {
+        let [streams, _] = pipeline.plan.graph().filter(|_| stage != Stage::Merge)?.lookup_stages();
+        streams.get(&usize::from(stage.scan_index()))?;
+        let mut all = self.0.borrow_mut();
+        all.retain(|_, tables| tables.strong_count() > 0);
+        let tables = all.get(&pipeline.number).and_then(Weak::upgrade).unwrap_or_default();
+        all.insert(pipeline.number, Rc::downgrade(&tables));
+        Some(tables)
+    }
+}
+
+impl Task {
+    /// Waits until the joins of this stage's rows have all that their tables' sources had at the call.
+    pub(crate) async fn wait_for_lookup_tables(&self) {
+        let (Some(tables), since) = (&self.lookup_tables, Instant::now()) else { return };
+        let catch_up = async {
+            let mut last = tables.last_check.lock().await;
+            while last.started_at.is_none_or(|at| at < since) {
+                let interval = INTERVAL_PER_PARTITION.saturating_mul(last.delivered.len() as u32);
+                if let Some(rest) = last.started_at.and_then(|at| interval.checked_sub(at.elapsed())) {
+                    tokio::time::sleep(rest).await;
+                }
+                let started_at = Instant::now();
+                match self.check_tables(tables, &last.delivered).await {
+                    Some(delivered) => *last = Check { started_at: Some(started_at), delivered },
+                    None => tokio::time::sleep(STALL_POLL_INTERVAL).await,
+                }
+            }
+        };
+        tokio::pin!(catch_up);
+        while tokio::time::timeout(STALL_POLL_INTERVAL, &mut catch_up).await.is_err() {
+            let reason = (since.elapsed() > REPORTED_WAIT_MIN)
+                .then(|| format!("its lookup join waits for {}", tables.awaited.borrow()));
+            self.status_board.throttles.lock().insert(self.id(), (Instant::now(), reason));
+        }
+    }
+
+    /// Waits for each stage in turn. Returns `None` if the check must start again.
+    async fn check_tables(
+        &self,
+        tables: &LookupTables,
+        known: &BTreeMap<OperatorId, i64>,
+    ) -> Option<BTreeMap<OperatorId, i64>> {
+        let (image, mut delivered) = (self.server.image(), BTreeMap::new());
+        let catalog = self.pipelines.catalog(&image);
+        let own = catalog.by_number(self.role.pipeline.number)?;
+        let [_, table_stages] = self.role.pipeline.plan.graph()?.lookup_stages();
+        let mut own_stages = own.delivery_order(&image);
+        own_stages.retain(|(id, _)| id.is_none_or(|id| table_stages.contains(&id)));
+        // The sequencer counts only before a stage of the tables.
+        own_stages.truncate(own_stages.iter().rposition(|(id, _)| id.is_some()).map_or(0, |last| last + 1));
+        let writers = upstream(&catalog, own, &own_stages).into_iter().map(|it| (it, it.delivery_order(&image)));
+        for (entry, stages) in writers.chain([(own, own_stages.clone())]) {
+            let name = &entry.statement.name;
+            *tables.awaited.borrow_mut() = match entry.statement.paused {
+                _ if entry.statement.number == own.statement.number => "its table to be read".to_owned(),
+                true => format!("pipeline {name}, which computes its table and is paused: resume or drop that"),
+                false => format!("pipeline {name}, which computes its table, to catch up"),
+            };
+            for (_, stage) in &stages {
+                self.wait_for_stage(entry, stage, known, &mut delivered).await?;
+            }
+        }
+        Some(delivered)
+    }
+
+    async fn wait_for_stage(
+        &self,
+        entry: &CatalogEntry,
+        stage: &StageTasks,
+        known: &BTreeMap<OperatorId, i64>,
+        delivered: &mut BTreeMap<OperatorId, i64>,
+    ) -> Option<()> {
+        let (statement, started_at) = (&entry.statement, Instant::now());
+        let end = async |partition| {
+            let group = GroupId { topic_id: stage.topic, partition };
+            let end = self.server.read_index_with_retry(group, started_at + REPORTED_WAIT_MIN).await;
+            end.map(|end| (OperatorId { pipeline: statement.number, stage: stage.stage, partition }, end))
+        };
+        let mut ends = BTreeMap::from_iter(try_join_all(stage.partitions.clone().map(end)).await.ok()?);
+        delivered.extend(ends.clone());
+        ends.retain(|task, end| known.get(task) != Some(end) && (*end > 0 || entry.awaits_start_of(stage)));
+        while !ends.is_empty() {
+            for StageReport { id, status, awaits_transaction, .. } in
+                reports::collect(&self.pipelines, Some(statement.number)).await.0
+            {
+                // A commit is acknowledged before its markers are written, but another transaction can stay open.
+                let is_blocked = awaits_transaction && started_at.elapsed() > TRANSACTION_TIMEOUT;
+                let end = if is_blocked { Some(&status.next_offset) } else { ends.get(&id) };
+                if end.is_some_and(|end| status.delivered_offset >= *end) && ends.remove(&id).is_some() && is_blocked {
+                    delivered.remove(&id);
+                }
+            }
+            // A pipeline that was dropped, replaced or resumed meanwhile is not the one to wait for.
+            let image = self.server.image();
+            image
+                .statement(&statement.name)
+                .filter(|it| (it.number, it.paused) == (statement.number, statement.paused))?;
+            // In a migration, the table's tasks stop at their barriers, and the later ones wait for that of the stream.
+            if let Some(stop) =
+                image.stop_savepoint(statement.number).filter(|_| statement.number == self.id().pipeline)
+            {
+                let has_stopped =
+                    |task: &OperatorId| stop.parts.contains_key(&(task.stage.to_disk().into(), task.partition));
+                for (task, _) in ends.extract_if(.., |task, _| task.stage == Stage::Merge || has_stopped(task)) {
+                    delivered.remove(&task);
+                }
+            }
+            if !ends.is_empty() {
+                tokio::time::sleep((started_at.elapsed() / 8).clamp(POLL_INTERVAL_MIN, STALL_POLL_INTERVAL)).await;
+            }
+        }
+        Some(())
+    }
+}
+
+/// The pipelines that compute the topics of some stages, each after those that it reads. Those that cannot run
+/// are left out, and so are those that read the results of `reader`, which could wait for it in turn.
+fn upstream<'a>(
+    catalog: &'a Catalog,
+    reader: &CatalogEntry,
+    stages: &[(Option<usize>, StageTasks)],
+) -> Vec<&'a CatalogEntry> {
+    let sources = stages.iter().filter(|(_, stage)| stage.stage != Stage::Merge);
+    let mut writers = catalog.with_upstream(sources.flat_map(|(_, stage)| catalog.writers(stage.topic)).collect());
+    let is_reader = |entry: &&CatalogEntry| entry.statement.number == reader.statement.number;
+    let is_cyclic = writers.iter().any(is_reader);
+    writers.retain(|it| it.plan.is_some() && !(is_cyclic && catalog.with_upstream(vec![it]).iter().any(is_reader)));
+    writers
+}
