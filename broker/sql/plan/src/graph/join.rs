@@ -96,6 +96,14 @@ pub struct Interval {
     /// emitted without a match. It counts as late only if it has no result.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub joins_late_rows: bool,
+    /// Like `grace_ms`, but it does not hold the output's watermark back, so it suits only a join that emits no row
+    /// for lack of a match. From feature level 6.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub allowed_lateness_ms: i64,
+}
+
+fn is_zero(ms: &i64) -> bool {
+    *ms == 0
 }
 
 impl Interval {
@@ -112,7 +120,7 @@ impl Interval {
     #[inline]
     pub fn lateness_ms(&self, side: usize) -> i64 {
         let window_ms = if self.is_within { self.reach_ms(side).1.max(0) } else { 0 };
-        self.grace_ms.saturating_add(window_ms)
+        self.grace_ms.saturating_add(self.allowed_lateness_ms).saturating_add(window_ms)
     }
 
     /// Whether a late row of a side is emitted without a match. The time column of such a side must

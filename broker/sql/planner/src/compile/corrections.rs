@@ -161,6 +161,8 @@ pub struct Corrections {
     pub has_quoted_calls: bool,
     /// Flink's setting for the idle timeout applies.
     pub has_idle_setting: bool,
+    /// An inner interval join matches a row that is behind the watermark by up to the length of its interval.
+    pub inner_joins_late_rows: bool,
 }
 
 impl Corrections {
@@ -247,6 +249,7 @@ impl Corrections {
             has_random: revision >= 1,
             has_quoted_calls: revision >= 1,
             has_idle_setting: revision >= 1,
+            inner_joins_late_rows: revision >= 1,
             coerces_inferred_columns: revision >= 1 && is_revised && version >= 3,
             records_topic_creator: revision >= 1 && is_revised && version >= 3,
             accepts_flink_hints: revision >= 1,

@@ -33,7 +33,8 @@ struct Joiner {
 }
 
 pub(super) fn build(plan: &Join, interval: Interval, setup: &Setup) -> Box<dyn Operator> {
-    let (reach_ms, grace_ms) = ([0, 1].map(|port| interval.reach_ms(port)), interval.grace_ms);
+    let reach_ms = [0, 1].map(|port| interval.reach_ms(port));
+    let grace_ms = interval.grace_ms.saturating_add(interval.allowed_lateness_ms);
     let stored =
         [0, 1].map(|port| Side::new(setup, port, Addressing::Time, Some(reach_ms[port].1.saturating_add(grace_ms))));
     let emits_on_expiry = [0, 1].map(|port| plan.kind.emits_unmatched(port) && !interval.emits_unmatched_eagerly);

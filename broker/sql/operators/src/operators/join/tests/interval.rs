@@ -15,6 +15,7 @@ fn interval(lower_ms: i64, upper_ms: i64, grace_ms: i64) -> Interval {
         emits_unmatched_eagerly: false,
         is_within: false,
         joins_late_rows: false,
+        allowed_lateness_ms: 0,
     }
 }
 

@@ -225,6 +225,7 @@ impl Binder<'_> {
             emits_unmatched_eagerly,
             is_within: true,
             joins_late_rows: false,
+            allowed_lateness_ms: 0,
         }))
     }
 
@@ -252,6 +253,10 @@ impl Binder<'_> {
             }
             self.await_time(&mut side.time, &Expr::Column(time));
         }
+        // Flink matches a row while it keeps a partner, which is for at most the length of the interval. To keep all
+        // partners that long makes the result independent of timing, and a later row goes whole to the late topic.
+        let allows_lateness =
+            !emits_unmatched && !is_by_window && !self.is_batch && self.session.corrections().inner_joins_late_rows;
         Ok(Some(JoinMode::Interval(Interval {
             times: bounds.times,
             lower_ms: bounds.lower_ms,
@@ -263,6 +268,11 @@ impl Binder<'_> {
                 && join.kind.has_right_columns()
                 && !is_by_window
                 && self.session.corrections().joins_late_rows,
+            allowed_lateness_ms: if allows_lateness {
+                bounds.upper_ms.saturating_sub(bounds.lower_ms).max(0)
+            } else {
+                0
+            },
         })))
     }
 }
