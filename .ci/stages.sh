@@ -14,7 +14,7 @@ FULL_STAGES=(
   long-tests:60 long-simulation:60 long-sql:60 scalar-json:40 graphs:30 patterns:30 patterns-flink:30 postgresql:30 tests-on-kafka:50 rustdoc:30 client-features:20
   codecs:20 external-crate:20 semver:60 "$RELEASE_STAGE" release-tests:90 release-sql-tests:90 release-fault-tests:90 python-rig:30
   all-clients:70 segments:30 registry-clients:50 killed-brokers:50 rolling-restarts:70 differential:60 python-page:50
-  openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 patterns-faults:50 long-isolation:90 sql-peers:50
+  openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 cuts-faults:50 patterns-faults:50 long-isolation:90 sql-peers:50
   evolution:30 round-trip:30 debezium:50 connectors:60 postgres-clients:30 upgrade:90 endurance:90 package:90
 )
 
@@ -269,6 +269,8 @@ stage_deployment() {
 stage_sql_duckdb() { release_tool batch --cases 600; }
 
 stage_queries_duckdb() { release_tool queries; }
+
+stage_cuts_faults() { release_tool graphs --every-cut --brokers 5 --faults 5 --small-state --cases 40; }
 
 stage_graphs_faults() { release_tool graphs --brokers 3 --faults 5 --small-state --cases 40; }
 

@@ -1,13 +1,15 @@
 //! What a pipeline publishes while its input flows.
 
-use leat_client::ProducerRecord;
+use leat_client::sql::{Event, Sql};
+use leat_client::{Producer, ProducerRecord};
 use serde_json::{Value as Json, json};
 
 use super::inference::send_all;
 use super::killable::KillableBroker;
 use super::states::expect_state;
 use super::{Fixture, expect_rows, read};
-use crate::harness::skip_unless_leat;
+use crate::cluster::leader;
+use crate::harness::{Cluster, skip_unless_leat, wait_until_async};
 
 /// Transfers only move money, so each row has the balance 0.
 const TOTAL: &str =
@@ -54,6 +56,148 @@ async fn every_published_total_is_that_of_a_cut_through_kills_pauses_savepoints_
     let records = read(&broker.bootstrap, "total", |all| all.iter().filter_map(value).any(|it| it == last)).await;
     let totals = Vec::from_iter(records.iter().filter_map(value).filter(|it| !it["moved"].is_null()));
     assert!(totals.len() >= 5 && totals.iter().all(|it| it["balance"] == 0), "{totals:?}");
+    broker.stop().await;
+}
+
+const TRANSFERS: &str = "CREATE STREAM transfers (payer INT, payee INT, amount BIGINT)
+    WITH (kafka_topic='transfers', partitions=4, dialect='standard');";
+
+const BALANCES: &str = "CREATE MATERIALIZED VIEW balances WITH (partitions=3) AS
+    SELECT account, SUM(change) AS balance, COUNT(*) AS entries FROM (
+        SELECT payer AS account, -amount AS change FROM transfers UNION ALL SELECT payee, amount FROM transfers
+    ) AS changes GROUP BY account;";
+
+fn sums_view(partitions: i32) -> String {
+    format!(
+        "CREATE OR REPLACE MATERIALIZED VIEW sums WITH (partitions={partitions}) AS
+         SELECT SUM(balance) AS balance, SUM(entries) AS entries FROM (
+             SELECT account % 3, SUM(balance) AS balance, SUM(entries) AS entries FROM balances GROUP BY 1
+         ) AS parts;"
+    )
+}
+
+fn transfers(round: i32, count: i32) -> Vec<ProducerRecord> {
+    let transfer = |n: i32| {
+        let row = json!({"payer": (n * 7 + round) % 11, "payee": (n * n + round) % 13, "amount": n + 1});
+        ProducerRecord::to("transfers").partition(n % 4).value(row.to_string())
+    };
+    (0..count).map(transfer).collect()
+}
+
+/// The sum of a query's first column; `None` if the query fails or has a notice.
+async fn sum_without_notice(sql: &mut Sql, query: &str) -> Option<i64> {
+    let (mut events, mut sum) = (sql.run(&format!("SET 'wait' = '0 s'; {query}")).await.ok()?, Some(0));
+    while let Some(event) = events.next().await.ok()? {
+        match event {
+            Event::Row(row) => sum = sum.map(|sum| sum + row[0].as_i64().unwrap_or(0)),
+            Event::Notice(_) => sum = None,
+            _ => {}
+        }
+    }
+    sum
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and_rescaling() {
+    const TRANSFERS_PER_ROUND: i32 = 20;
+    if skip_unless_leat("queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and_rescaling") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &["leat.pipeline.base.bytes=20000"]);
+    let (mut sql, bootstrap) = (Sql::new(cluster.http_address(1)), cluster.bootstrap());
+    sql.execute(&format!("{TRANSFERS}{BALANCES}{}", sums_view(2))).await.expect("two views");
+    let producer = Producer::builder().bootstrap(&bootstrap).build().await.expect("a producer");
+    let (stop, stopped) = tokio::sync::watch::channel(false);
+    let load = tokio::spawn(async move {
+        let mut rounds = 0;
+        while !*stopped.borrow() {
+            send_all(&producer, transfers(rounds, TRANSFERS_PER_ROUND)).await;
+            tokio::time::sleep(std::time::Duration::from_millis(30)).await;
+            rounds += 1;
+        }
+        producer.close().await;
+        rounds
+    });
+    // The sequencers have the last partitions of their topics.
+    let kills = [("balances-partials", 3), ("sums-partials", 3), ("balances", 0)];
+    let statements =
+        ["PAUSE balances; RESUME balances", "PAUSE sums; RESUME sums", "SAVEPOINT sums 'busy'"].map(str::to_owned);
+    let statements = statements.into_iter().chain([sums_view(3)]);
+    for (kill, statement) in kills.map(|it| (Some(it), None)).into_iter().chain(statements.map(|it| (None, Some(it)))) {
+        for query in ["SELECT balance FROM balances", "SELECT SUM(balance) FROM balances"].repeat(5) {
+            let sum = async || sum_without_notice(&mut sql, query).await.ok_or("a notice");
+            assert_eq!(wait_until_async("a query reads one cut", sum).await, 0, "{query}");
+        }
+        if let Some((topic, partition)) = kill {
+            let node = leader(&bootstrap, topic, partition, None).await;
+            cluster.kill(node);
+            cluster.restart(node);
+        }
+        if let Some(statement) = statement {
+            wait_until_async(&statement, async || sql.execute(&statement).await).await;
+        }
+    }
+    stop.send_replace(true);
+    let last =
+        json!({"balance": 0, "entries": 2 * TRANSFERS_PER_ROUND * load.await.expect("all rows are acknowledged")});
+    let value = |record: &leat_client::ConsumerRecord| serde_json::from_slice::<Json>(record.value.as_ref()?).ok();
+    let records = read(&bootstrap, "sums", |all| all.iter().filter_map(value).any(|it| it == last)).await;
+    let sums = Vec::from_iter(records.iter().filter_map(value).filter(|it| !it["entries"].is_null()));
+    assert!(sums.len() >= 5 && sums.iter().all(|it| it["balance"] == 0), "{sums:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_starts_on_a_paused_view_and_then_waits_for_it() {
+    const SUMS: &str = "SELECT balance, entries FROM sums";
+    if skip_unless_leat("a_view_starts_on_a_paused_view_and_then_waits_for_it") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    fixture.execute(&format!("{TRANSFERS}{BALANCES}")).await;
+    send_all(&fixture.producer, transfers(0, 10)).await;
+    expect_rows(&fixture.sql, "SELECT SUM(entries) FROM balances", json!([[20]])).await;
+    fixture.execute(&format!("PAUSE balances; {}", sums_view(2))).await;
+    expect_rows(&fixture.sql, SUMS, json!([[0, 20]])).await;
+
+    // Nothing tells this record from a part of a cut.
+    let (key, value) = (r#"{"account":100}"#, r#"{"account":100,"balance":5,"entries":1}"#);
+    fixture.produce(ProducerRecord::to("balances").key(key).value(value)).await;
+    let state = expect_state(&mut fixture.sql, "sums", "stalled: it waits for pipeline balances").await;
+    assert!(state.contains("resume it"), "{state}");
+    fixture.execute("RESUME balances").await;
+    expect_rows(&fixture.sql, SUMS, json!([[5, 21]])).await;
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_kills() {
+    const KEYS: i32 = 30_000;
+    if skip_unless_leat("a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_kills") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&[]).await;
+    let script = "
+        CREATE STREAM items (id INT) WITH (kafka_topic='items', partitions=2, dialect='standard');
+        CREATE STREAM rates (rate INT) WITH (kafka_topic='rates', dialect='standard');
+        CREATE MATERIALIZED VIEW priced WITH (partitions=3) AS
+        SELECT id, (SELECT MAX(rate) FROM rates) AS rate FROM items GROUP BY id;
+        CREATE MATERIALIZED VIEW pairs WITH (partitions=2) AS
+        SELECT id % 15000 AS pair, MIN(rate) AS low, MAX(rate) AS high FROM priced GROUP BY 1;";
+    broker.sql.execute(script).await.expect("two views");
+    let record = |topic: &'static str, row: Json| ProducerRecord::to(topic).value(row.to_string());
+    send_all(&broker.producer, Vec::from_iter((0..KEYS).map(|id| record("items", json!({"id": id}))))).await;
+    for rate in 1..=3 {
+        let count = format!("SELECT COUNT(*) FROM pairs WHERE low = {rate}");
+        send_all(&broker.producer, vec![record("rates", json!({"rate": rate}))]).await;
+        tokio::time::sleep(std::time::Duration::from_millis(400 * rate)).await;
+        broker.kill();
+        expect_rows(&broker.sql, &count, json!([[KEYS / 2]])).await;
+    }
+    let value = |record: &leat_client::ConsumerRecord| serde_json::from_slice::<Json>(record.value.as_ref()?).ok();
+    let is_last = |record: &&leat_client::ConsumerRecord| value(record).is_some_and(|row| row["low"] == 3);
+    let records = read(&broker.bootstrap, "pairs", |all| all.iter().filter(is_last).count() >= KEYS as usize / 2).await;
+    assert_eq!(records.iter().filter_map(value).find(|row| row["low"] != row["high"]), None);
+    assert_eq!(records.iter().filter_map(value).filter(|row| row["low"] == 2).count(), KEYS as usize / 2);
     broker.stop().await;
 }
 

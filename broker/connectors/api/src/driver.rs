@@ -129,6 +129,12 @@ pub trait Source: Debug + Sync {
     /// Runs until it fails. It starts again after `Ok`, and whenever `tables` change.
     async fn run(&self, cx: Context<'_>, tables: &[Table], output: &mut dyn SourceOutput) -> Result<()>;
 
+    /// Whether a stored position is at a [boundary](SourceOutput::mark_boundary), with all rows of a table. This reads
+    /// only the table's `id` and `resync_id`.
+    fn is_at_boundary(&self, _table: &Table, _position: &[u8]) -> bool {
+        false
+    }
+
     /// Reports the lag once, while no table runs. It changes nothing in the other system.
     async fn measure(&self, _cx: Context<'_>, _tables: &[Table], _position: &[u8]) -> Result<()> {
         Ok(())

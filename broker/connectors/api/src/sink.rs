@@ -55,9 +55,15 @@ pub trait SinkInput {
     /// Whether all records have been returned that existed at the start, or at the last seek.
     fn has_caught_up(&self) -> bool;
 
+    /// Whether the changes so far end within a cut of the pipeline that writes them. Only for a table sink.
+    fn is_within_cut(&self) -> bool;
+
     /// Commits records with their reasons to the rejected topic, unless a predecessor has.
     async fn reject(&mut self, changes: &[(&Change, String)]) -> Result<()>;
 
     /// These changes, and those before them, need no more delivery. This is stored within a second.
     fn acknowledge(&mut self, changes: &[Change]);
+
+    /// Acknowledges all changes that were returned.
+    fn acknowledge_all(&mut self);
 }

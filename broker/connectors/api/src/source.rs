@@ -38,6 +38,10 @@ pub trait SourceOutput {
     /// Commits the buffered records and `position` atomically.
     async fn commit(&mut self, position: Bytes) -> Result<()>;
 
+    /// The records that are committed leave these tables in a state that the other system has had. Pipelines write
+    /// results only for such states of a table source.
+    fn mark_boundary(&mut self, tables: &[usize]) -> Result<()>;
+
     /// The end offset of each partition of a table. Nothing may be buffered.
     async fn end_offsets(&mut self, table: usize) -> Result<Vec<i64>>;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leat_config::TopicConfig;
-use leat_metadata::{CONNECTOR_STATE_PARTITIONS, Connector, ConnectorState, Image};
+use leat_metadata::{Connector, ConnectorState, Image};
 use leat_protocol::Uuid;
 use leat_sql_catalog::{AuthContext, MissingPermission};
 use leat_sql_runtime::Pipelines;
@@ -21,15 +21,10 @@ pub(crate) struct Assignment {
     topics: Vec<(i32, usize)>,
 }
 
-/// The partition of the state topic whose leader runs a connector.
-pub(crate) fn state_partition(connector: &Connector) -> i32 {
-    i32::from(connector.task_id().as_bytes()[15]) % CONNECTOR_STATE_PARTITIONS
-}
-
 /// The assignments of a partition of the state topic, by task id.
 pub(crate) fn assignments(pipelines: &Pipelines, image: &Arc<Image>, partition: i32) -> BTreeMap<Uuid, Assignment> {
     let mut tasks = BTreeMap::<Uuid, Assignment>::new();
-    for connector in image.connectors().filter(|it| state_partition(it) == partition) {
+    for connector in image.connectors().filter(|it| it.state_partition() == partition) {
         let connector = Connector { hold_offsets: Vec::new(), ..Connector::clone(connector) };
         let task = tasks.entry(connector.task_id()).or_default();
         task.is_sql_enabled = pipelines.server.config().leat_sql_enable;

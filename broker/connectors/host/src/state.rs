@@ -45,6 +45,11 @@ impl<'a> StateLog<'a> {
         self.state.position.clone()
     }
 
+    /// Of the task's partition, when the position was read.
+    pub(crate) fn leader_epoch(&self) -> Option<i32> {
+        self.leader_epoch
+    }
+
     /// Brings the position up to date.
     pub(crate) async fn open(&mut self) -> Result<()> {
         if self.producer.is_none() || self.confirm_ownership().await.is_err() {
@@ -164,7 +169,7 @@ impl<'a> StateLog<'a> {
     }
 }
 
-fn moved() -> Error {
+pub(crate) fn moved() -> Error {
     Error::transient("the connector is moving to another broker")
 }
 

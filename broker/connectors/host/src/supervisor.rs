@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::{self, JoinSet, LocalSet};
 use tokio::time::sleep;
 
-use crate::assignment::{Assignment, assignments, state_partition};
+use crate::assignment::{Assignment, assignments};
 use crate::orphans;
 use crate::task::{Task, unresolved_table};
 
@@ -100,7 +100,7 @@ impl Supervisor {
             ));
         }
         let mut threads = self.threads.lock();
-        for partition in image.connectors().map(|it| state_partition(it)) {
+        for partition in image.connectors().map(|it| it.state_partition()) {
             if let Entry::Vacant(entry) = threads.entry(partition)
                 && !*self.is_stopping.borrow()
             {

@@ -12,6 +12,7 @@ use leat_node::server::Server;
 use leat_planner::compile::Definition;
 use leat_protocol::Uuid;
 use leat_sql_runtime::account::{Account, Reservation};
+use leat_sql_runtime::boundary::Gate;
 use leat_sql_runtime::connectors::status::TaskStatus;
 use leat_sql_runtime::{Pipelines, connectors};
 use leat_storage::GroupId;
@@ -97,11 +98,11 @@ impl Task {
         changes: &watch::Receiver<Assignment>,
         log: &mut StateLog<'_>,
     ) {
-        let mut backoff = BACKOFF_MIN;
+        let (mut backoff, mut gate) = (BACKOFF_MIN, None);
         loop {
             self.status.start(&Vec::from_iter(assignment.live().map(unresolved_table)));
             self.cleanup_status.start(&Vec::from_iter(assignment.in_state(Dropped).map(unresolved_table)));
-            let error = match catch_panic(self.attempt(assignment, changes, log)).await {
+            let error = match catch_panic(self.attempt(assignment, changes, log, &mut gate)).await {
                 Ok(NextAttempt::AfterChange) => return changed(changes).await,
                 Ok(NextAttempt::AfterBackoff) => None,
                 Err(Error::Fatal(reason)) if assignment.has(Running) => {
@@ -128,6 +129,7 @@ impl Task {
         assignment: &Assignment,
         changes: &watch::Receiver<Assignment>,
         log: &mut StateLog<'_>,
+        gate: &mut Option<Gate>,
     ) -> Result<NextAttempt> {
         // Even if all tables are paused, since an open transaction would block their readers.
         log.open().await?;
@@ -143,6 +145,9 @@ impl Task {
         }
         let live = Vec::from_iter(assignment.live());
         if !assignment.has(Running) {
+            if let Direction::Source(driver) = driver.direction() {
+                *gate = Some(source::gate(self, driver, &live, log)?);
+            }
             log.close();
             let state = log.position();
             let monitor = async {
@@ -154,6 +159,7 @@ impl Task {
             tokio::select! {
                 () = changed(changes) => {}
                 () = monitor => {}
+                () = self.wait_for_election(log.leader_epoch()), if gate.is_some() => return Ok(NextAttempt::AfterBackoff),
             }
             return Ok(NextAttempt::AfterChange);
         }
@@ -162,14 +168,23 @@ impl Task {
         match driver.direction() {
             Direction::Sink(driver) => sink::run(self, driver, live[0], &tables[0], log, changed(changes)).await?,
             Direction::Source(driver) => {
-                let mut output = Output::new(self, &live, log)?;
+                let gate = gate.insert(source::gate(self, driver, &live, log)?);
+                let mut output = Output::new(self, &live, log, gate)?;
                 tokio::select! {
                     result = driver.run(self.context(), &tables, &mut output) => result?,
+                    () = source::report_progress(self, &live) => {}
                     () = self.next_cleanup(), if assignment.has(Dropped) => {}
                 }
             }
         }
         Ok(NextAttempt::AfterBackoff)
+    }
+
+    /// Completes once the task's partition has another epoch. No request passes the gate of an earlier one.
+    async fn wait_for_election(&self, leader_epoch: Option<i32>) {
+        while self.server.partition_of(self.group).map(|partition| partition.leader_epoch()) == leader_epoch {
+            sleep(BACKOFF_MAX).await;
+        }
     }
 
     /// The tables for the driver. The status gets their secrets, to remove them from messages.

@@ -91,6 +91,13 @@ impl PhysicalPlan {
         }
     }
 
+    /// The same plan with these [`Graph::boundary_scans`], if it can have any.
+    #[must_use]
+    pub fn with_boundary_scans(&self, scans: Vec<usize>) -> PhysicalPlan {
+        let Some(graph) = self.graph() else { return self.clone() };
+        Graph { boundary_scans: if graph.has_boundaries() { scans } else { Vec::new() }, ..Graph::clone(graph) }.into()
+    }
+
     /// The number of partitions of the internal topic; 0 if the pipeline needs none.
     pub fn internal_partitions(&self, output_partitions: i32) -> i32 {
         match self {

@@ -52,6 +52,7 @@ pub struct Pipelines {
     /// Each statement that migrates a pipeline holds this for reading.
     pub migrations: tokio::sync::RwLock<()>,
     pub connectors: crate::connectors::Connectors,
+    pub gates: crate::boundary::Gates,
     pub metadata_sync: MetadataSync,
     pub writer: Writer,
     pub inferred_columns: crate::inferred_columns::InferredColumns,
@@ -80,6 +81,7 @@ impl Pipelines {
             metadata_sync: MetadataSync::default(),
             writer: Writer::new(pipelines.clone()),
             connectors: Default::default(),
+            gates: Default::default(),
             inferred_columns: Default::default(),
             sample_cache: Arc::default(),
             holds,
@@ -264,7 +266,7 @@ impl Tasks {
         self.last_entry_times.retain(|group, _| is_local(group));
         self.pipelines.holds.retain_partitions(is_local);
         crate::tick_intervals::update(&self.server, image, &pipelines);
-        let routes = WatermarkRoutes::new(&pipelines);
+        let routes = WatermarkRoutes::new(&pipelines, &crate::connectors::source_numbers(image));
         if *self.routes.borrow() != routes {
             self.routes.send_replace(routes);
         }

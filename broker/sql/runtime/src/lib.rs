@@ -15,6 +15,7 @@
 #![forbid(unsafe_code)]
 
 pub mod account;
+pub mod boundary;
 pub mod budget;
 pub mod connectors;
 pub mod declarations;

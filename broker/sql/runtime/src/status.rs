@@ -180,6 +180,11 @@ impl StatusBoard {
         stages
     }
 
+    /// Whether a stage of a pipeline has stopped on this node.
+    pub(crate) fn has_stopped(&self, pipeline: u64) -> bool {
+        stages_of(&self.statuses.lock(), pipeline).any(|(_, status)| status.stop_reason.is_some())
+    }
+
     /// Whether an input of a pipeline is far behind the end of its log.
     pub(crate) fn is_behind(&self, pipeline: u64) -> bool {
         let statuses = self.statuses.lock();

@@ -62,7 +62,8 @@ impl Writer {
 }
 
 impl WatermarkRoutes {
-    pub(crate) fn new(pipelines: &[Arc<Pipeline>]) -> WatermarkRoutes {
+    /// `connectors` has the statement number of each topic that a connector writes.
+    pub(crate) fn new(pipelines: &[Arc<Pipeline>], connectors: &HashMap<Uuid, u64>) -> WatermarkRoutes {
         let (awaited_topics, mut routes) = (awaited_topics(pipelines), WatermarkRoutes::default());
         let mut by_output = HashMap::<Uuid, Vec<&Pipeline>>::new();
         pipelines.iter().for_each(|pipeline| by_output.entry(pipeline.topics.output).or_default().push(pipeline));
@@ -78,7 +79,7 @@ impl WatermarkRoutes {
             }
             for &(stage, topic) in &timed {
                 let upstream = match pipeline.awaits_upstream(stage) {
-                    true => upstream_of(&by_output, pipeline.number, topic),
+                    true => upstream_of(&by_output, connectors, pipeline.number, topic),
                     false => routes.writers(pipeline.number, stage).to_vec(),
                 };
                 routes.upstream.insert((pipeline.number, stage), upstream);
@@ -141,10 +142,18 @@ fn awaited_topics(pipelines: &[Arc<Pipeline>]) -> HashSet<Uuid> {
     }
 }
 
-/// The pipelines whose results reach a topic, directly or through others. A cycle ends at `reader`.
-fn upstream_of(by_output: &HashMap<Uuid, Vec<&Pipeline>>, reader: u64, topic: Uuid) -> Vec<Writer> {
+/// The pipelines and connectors whose records reach a topic, directly or through others. A cycle ends at `reader`.
+fn upstream_of(
+    by_output: &HashMap<Uuid, Vec<&Pipeline>>,
+    connectors: &HashMap<Uuid, u64>,
+    reader: u64,
+    topic: Uuid,
+) -> Vec<Writer> {
     let (mut pending, mut found) = (vec![topic], BTreeMap::new());
     while let Some(topic) = pending.pop() {
+        if let Some(&number) = connectors.get(&topic) {
+            found.insert(number, Writer { pipeline: number, stage: Stage::Source, partitions: 0..1, task_count: 1 });
+        }
         for writer in by_output.get(&topic).into_iter().flatten() {
             if found.insert(writer.number, Writer::new(writer)).is_none() && writer.number != reader {
                 pending.extend(writer.topics.inputs());

@@ -100,7 +100,7 @@ pub(super) async fn execute(
         }
         Action::Savepoint { pipeline, name } => {
             boxed(control::require_progress(pipelines, catalog, &pipeline)).await?;
-            boxed(savepoint::take(server, catalog, &pipeline, &name, out)).await
+            boxed(savepoint::take(pipelines, catalog, &pipeline, &name, out)).await
         }
         Action::DropSavepoint { name, if_exists } => boxed(savepoint::drop(server, &name, if_exists, out)).await,
     }

@@ -9,7 +9,7 @@ use leat_plan::PhysicalPlan;
 use leat_planner::compile::{Action, Definition};
 use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::recompile;
-use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, boundary};
 
 use super::define::kind_name;
 use super::pipeline_topics::{self, TopicOptions};
@@ -287,7 +287,7 @@ async fn check(
     side_output_prefix: &str,
 ) -> Result<(StatementStored, Vec<Notice>), Failure> {
     let mut notices = Vec::new();
-    *plan = plan.with_cuts(gets_cuts(server, plan));
+    *plan = boundary::with_boundary_scans(&server.image(), catalog, &plan.with_cuts(gets_cuts(server, plan)));
     let start_savepoint = savepoint::resolve_start(server, catalog, plan, &mut notices)?;
     check_acyclic(catalog, stored, plan)?;
     pipeline_topics::check(server, plan, side_output_prefix).await?;

@@ -21,10 +21,13 @@ use super::progress::end_offsets;
 use super::replace::{Continuation, conflict, continuation};
 use super::stored::{commit, commit_all};
 use super::topics;
-use super::{Event, EventSender, Failure, ScriptError};
+use super::{Event, EventSender, Failure, ScriptError, boxed};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
-use leat_sql_runtime::{Catalog, inputs, punctuate};
+use leat_sql_runtime::{Catalog, Pipelines, boundary, inputs, punctuate};
+
+/// How long a savepoint waits for the writer of a source to end its cut or transaction.
+const BOUNDARY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a pipeline's stages may take to restore from a savepoint, or go without saving more of
 /// one.
@@ -48,13 +51,13 @@ async fn wait_for_image<R>(server: &Server, deadline: Instant, done: impl Fn(&Im
 /// `SAVEPOINT pipeline 'name'`. The savepoint includes everything acknowledged before the
 /// statement.
 pub(super) async fn take(
-    server: &Arc<Server>,
+    pipelines: &Pipelines,
     catalog: &Catalog,
     pipeline: &str,
     name: &str,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
-    let statement = &catalog.pipeline(pipeline)?.statement;
+    let (server, statement) = (&pipelines.server, &catalog.pipeline(pipeline)?.statement);
     let (pipeline, image) = (&statement.name, server.image());
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if name.is_empty() || name.len() > 100 || !name.bytes().all(is_allowed) {
@@ -93,7 +96,7 @@ pub(super) async fn take(
     prepared.push(prepare(server, out.caller(), &image, statement, name.to_owned(), None).await?);
     let (records, inputs): (Vec<Record>, Vec<BarrierInputs>) = prepared.into_iter().unzip();
     commit_all(server, records).await?;
-    let prepared = send_barriers(server, name, &inputs[0]).await;
+    let prepared = send_barriers(pipelines, name, &inputs[0]).await;
     if let Err(reason) = prepared {
         delete(server, out.caller(), name).await?;
         return Err(Failure::new(reason.kind(), format!("cannot take a savepoint of {pipeline}: {reason}")).into());
@@ -103,18 +106,19 @@ pub(super) async fn take(
 
 /// Takes a savepoint at which a pipeline stops until the savepoint is dropped, also after an error.
 pub(super) async fn stop(
-    server: &Arc<Server>,
+    pipelines: &Pipelines,
     caller: &Caller,
     statement: &Statement,
     name: &str,
 ) -> Result<Arc<Savepoint>, Failure> {
+    let server = &pipelines.server;
     let (record, inputs) =
         prepare(server, caller, &server.image(), statement, name.to_owned(), Some(server.node_id)).await?;
     commit(server, record).await?;
     let version = |statement: &Statement| (statement.number, statement.previous_generations.len());
     let savepoint = server.image().savepoint(name).filter(|it| version(&it.pipeline) == version(statement)).cloned();
     let savepoint = savepoint.ok_or_else(|| conflict("it was replaced meanwhile"))?;
-    send_barriers(server, name, &inputs).await.map(|()| savepoint)
+    send_barriers(pipelines, name, &inputs).await.map(|()| savepoint)
 }
 
 /// The name of a pipeline's upstream join pipeline, or of that join pipeline's savepoint.
@@ -181,7 +185,8 @@ fn to_u32(count: usize) -> u32 {
 
 /// Sends a barrier to all inputs of the upstream join pipeline, or of the pipeline itself if it has
 /// none, and waits until every stage has saved its part.
-async fn send_barriers(server: &Server, name: &str, inputs: &BarrierInputs) -> Result<(), Failure> {
+async fn send_barriers(pipelines: &Pipelines, name: &str, inputs: &BarrierInputs) -> Result<(), Failure> {
+    let server = &pipelines.server;
     let pending = savepoints_named(&server.image(), name);
     let current_savepoints = |image: &Image| -> Option<Vec<Arc<Savepoint>>> {
         pending.iter().map(|savepoint| image.savepoint_by_number(savepoint.number).cloned()).collect()
@@ -197,6 +202,9 @@ async fn send_barriers(server: &Server, name: &str, inputs: &BarrierInputs) -> R
             image.topic_by_id(*id).is_some_and(|topic| topic.partition_count().unsigned_abs() > *count)
         })
     };
+    if let Some(savepoint) = pending.first() {
+        boxed(send_barriers_at_boundaries(pipelines, savepoint, &partition_counts)).await;
+    }
     let dropped_error = || Err(Failure::new(ErrorKind::Conflict, "it was dropped in the meantime"));
     let (mut deadline, mut saved) = (Instant::now() + SAVEPOINT_TIMEOUT, 0);
     let mut reason = format!(
@@ -239,6 +247,25 @@ async fn send_barriers(server: &Server, name: &str, inputs: &BarrierInputs) -> R
         }
     }
     Err(Failure::new(ErrorKind::Retriable, reason))
+}
+
+/// Puts the barriers of sources with boundaries at one, since the cut of a savepoint is always written. If a writer
+/// gives none, the barriers that follow are the first.
+async fn send_barriers_at_boundaries(pipelines: &Pipelines, savepoint: &Savepoint, partitions: &BTreeMap<Uuid, u32>) {
+    let (image, pipeline) = (pipelines.server.image(), savepoint.pipeline.number);
+    let (catalog, mut by_writer) = (pipelines.catalog(&image), BTreeMap::<Uuid, Vec<_>>::new());
+    let graph = catalog.by_number(pipeline).and_then(|entry| entry.plan.as_ref()?.graph());
+    for (&topic, &inputs) in partitions.iter().filter(|_| graph.is_some_and(|it| !it.boundary_scans.is_empty())) {
+        if let Some(writer) = boundary::Writer::of(&image, &catalog, topic) {
+            let barrier = SavepointBarrier { pipeline, barrier: Barrier { savepoint: savepoint.number, inputs } };
+            by_writer.entry(writer.key).or_default().push((topic, Some(Control::Barrier(barrier))));
+        }
+    }
+    for topics in by_writer.values() {
+        if let Err(reason) = boundary::commit_at(pipelines, topics, BOUNDARY_TIMEOUT).await {
+            tracing::info!(savepoint = savepoint.name, ?reason, "a savepoint does not wait for a boundary");
+        }
+    }
 }
 
 /// The number of records in the state topics. Saving a large state takes minutes.

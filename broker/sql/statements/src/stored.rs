@@ -86,7 +86,8 @@ impl<'a> StoredStatement<'a> {
 
     /// The record of a pipeline's next generation.
     pub(super) fn generation_record(&self, old: &Statement, plan: &PhysicalPlan) -> Result<StatementStored, Failure> {
-        let plan = &plan.with_cuts(has_cuts(old));
+        let old_graph = optimize::decode(&old.plan).unwrap_or_default();
+        let plan = &plan.with_cuts(old_graph.has_cuts).with_boundary_scans(old_graph.boundary_scans);
         let (record, pipeline) = (self.pipeline_record(&old.name, plan)?, old.topics.clone().map(Into::into));
         Ok(StatementStored { pipeline, replaces: true, keeps_state: true, ..record })
     }

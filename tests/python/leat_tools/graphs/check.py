@@ -3,6 +3,7 @@
 import json
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from ..sql_client import millis
 from ..wait import wait_until
@@ -10,7 +11,7 @@ from . import counts
 from .case import GraphScript, Row, Sink
 from .engines import Engine, Failure, Fields, Interrupted, Refused
 from .relation import Term
-from .script import CREATE, Produce, Script
+from .script import CREATE, Attempt, Produce, Script
 from .sources import Record, murmur2_partition
 
 ROWS_SHOWN_MAX = 12
@@ -30,6 +31,9 @@ class Checker:
             for step in script.steps:
                 if isinstance(step, Produce):
                     self.engine.produce(step.topic, step.records)
+                elif isinstance(step, Attempt):
+                    with suppress(Refused, Interrupted):
+                        self.engine.sql(step.statement)
                 else:
                     self._execute(step)
             self._retry(lambda: self._check(script, compare), Failure)
@@ -115,10 +119,10 @@ def _check_partitions(sink: Sink, records: Sequence[Record]) -> None:
 def _final_rows(sink: Sink, records: Sequence[Record]) -> list[Row]:
     if sink.is_upsert:
         records = [record for record in {record["key"]: record for record in records}.values() if record["value"] is not None]
-    return [_row(sink, record) for record in records]
+    return [row_of(sink, record) for record in records]
 
 
-def _row(sink: Sink, record: Record) -> Row:
+def row_of(sink: Sink, record: Record) -> Row:
     try:
         key = json.loads(record["key"] or "null") if sink.is_upsert or sink.bare_key else {}
         key_fields = key if isinstance(key, dict) else {sink.bare_key: key}

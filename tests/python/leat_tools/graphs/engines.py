@@ -152,6 +152,8 @@ class Brokers:
             if "error" in event:
                 details = f"{event['error']['message']}\n  in {statement}"
                 raise Interrupted(details) if event["error"]["kind"] == "retriable" else Refused(details)
+            if "is not complete" in event.get("notice", ""):
+                raise Interrupted(event["notice"])
             if "columns" in event:
                 names = [column["name"] for column in event["columns"]]
             elif "row" in event:

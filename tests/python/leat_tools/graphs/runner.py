@@ -4,10 +4,11 @@ import argparse
 import sys
 import threading
 from collections.abc import Iterator
+from dataclasses import replace
 
 import duckdb
 
-from . import case, driver
+from . import case, cuts, driver
 from .case import Case, GraphScript, Row
 from .check import compare_results
 from .engines import Engine
@@ -47,12 +48,38 @@ class GraphRun(driver.Run[Case, GraphScript]):
         return len(script.expected), {node.operator.name for node in nodes(generated.tree)} | {f"sink: {sink}"}
 
 
+class CutRun(driver.Run[Case, cuts.CutScript]):
+    reference = DuckDb()
+
+    def generate(self, seed: int) -> tuple[Case, cuts.CutScript]:
+        return cuts.generate(seed, self.reference.query, self.args.depth, self.args.operators)
+
+    def render(self, generated: Case, prefix: str) -> cuts.CutScript:
+        return cuts.render(generated, prefix, self.reference.query)
+
+    def compare(self, engine: Engine, script: cuts.CutScript) -> None:
+        # Rescaling changes the partitions of keys.
+        compare_results(engine, replace(script, sink=None))
+        cuts.check_records(engine, script)
+
+    def smaller(self, generated: Case) -> Iterator[Case]:
+        return smaller_cases(generated)
+
+    def summarize(self, generated: Case, script: cuts.CutScript) -> tuple[int, set[str]]:
+        sink = script.sink.kind if script.sink else "none"
+        return len(script.expected), {node.operator.name for node in nodes(generated.tree)} | {f"sink: {sink}"}
+
+
 def main() -> int:
     parser = argparse.ArgumentParser("leat_tools graphs", description=__doc__)
     parser.add_argument("--depth", type=int, default=4, choices=range(1, 5), help="the maximum depth of a tree")
     parser.add_argument("--operators", nargs="+", default=OPERATORS, choices=OPERATORS, metavar="NAME", help=f"of {', '.join(OPERATORS)}")
     parser.add_argument("--families", nargs="+", default=list(FAMILIES), choices=list(FAMILIES), help="the kinds of cases")
-    return driver.execute(GraphRun(driver.parse_args(parser)))
+    parser.add_argument("--every-cut", action="store_true", help="check each record that a view publishes, while it is paused and rescaled")
+    args = driver.parse_args(parser)
+    if args.every_cut and not args.brokers:
+        parser.error("--every-cut needs --brokers")
+    return driver.execute(CutRun(args) if args.every_cut else GraphRun(args))
 
 
 if __name__ == "__main__":

@@ -16,11 +16,21 @@ class Produce:
 
 
 @dataclass(frozen=True)
+class Attempt:
+    """A statement that may be refused or interrupted, since the results must not depend on it."""
+
+    statement: str
+
+
+Step = str | Produce | Attempt
+
+
+@dataclass(frozen=True)
 class Script:
     seed: int
     # Every name in the script starts with this and an underscore.
     prefix: str
-    steps: list[str | Produce]
+    steps: Sequence[Step]
     # The streams, tables and views, in the order of their creation, each with its kind.
     objects: dict[str, str]
     # The topics that pipelines write.
@@ -31,6 +41,8 @@ class Script:
         for step in self.steps:
             if isinstance(step, str):
                 lines.append(step)
+            elif isinstance(step, Attempt):
+                lines.append(step.statement)
             else:
                 lines += [f"-- {step.topic}[{it['partition']}] at {it['timestamp']}: {it['key']} => {(it['value'] or 'null')[:100]}"
                           for it in step.records]
@@ -43,5 +55,5 @@ def create_topic(name: str, partitions: int) -> list[str]:
     return [f"CREATE STREAM {name}_topic (unused INT) WITH ({options});"]
 
 
-def created_objects(steps: Sequence[str | Produce]) -> dict[str, str]:
+def created_objects(steps: Sequence[Step]) -> dict[str, str]:
     return {found[2]: found[1] for step in steps if isinstance(step, str) and (found := CREATE.match(step))}

@@ -8,7 +8,8 @@ use leat_client::{ConsumerRecord, Start, TopicPartition};
 use leat_connector_api::{Change, Error, Position, Reporter, Result, SinkInput, Table};
 use leat_sql_runtime::account::Reservation;
 
-use super::progress::{Progress, next_offset};
+use super::cut::Cuts;
+use super::progress::{Progress, next_offset, set_position};
 use super::rejections::RejectionIndex;
 use super::rows::RowDecoder;
 use crate::clients::{END_CHECK_INTERVAL, unavailable};
@@ -26,8 +27,13 @@ pub(super) struct Input<'a> {
     changes: VecDeque<Change>,
     rejections: RejectionIndex,
     reservation: Reservation,
-    /// The end offsets at the last seek that the consumer has not reached.
+    /// The end offsets at the last seek, or of the current cut, that the consumer has not reached.
     unread_ends: Vec<(TopicPartition, i64)>,
+    cuts: Option<Cuts<'a>>,
+    /// Whether `changes` and `unread_ends` lead to a boundary.
+    is_reading_cut: bool,
+    /// The last change of each partition that was returned and not acknowledged, and the number of all those.
+    returned: (Vec<Position>, u64),
     has_caught_up: bool,
     writer_id: Option<u64>,
 }
@@ -38,6 +44,7 @@ impl<'a> Input<'a> {
         progress: &'a Progress<'a>,
         decoder: RowDecoder<'a>,
         table: &'a Table,
+        applies_cuts: bool,
     ) -> Result<Input<'a>> {
         let mut input = Input {
             task,
@@ -49,6 +56,9 @@ impl<'a> Input<'a> {
             rejections: RejectionIndex::default(),
             reservation: task.account.reservation(),
             unread_ends: Vec::new(),
+            cuts: applies_cuts.then(|| Cuts::new(task, progress, table.id)),
+            is_reading_cut: false,
+            returned: (Vec::new(), 0),
             has_caught_up: false,
             writer_id: None,
         };
@@ -106,6 +116,16 @@ impl<'a> Input<'a> {
             let timeout = if self.unread_ends.is_empty() { POLL_TIMEOUT } else { END_CHECK_INTERVAL };
             self.records = progress.consumer.poll(timeout).await.map_err(unavailable)?;
         }
+        if let Some(cuts) = self.cuts.as_mut().filter(|_| !self.records.is_empty()) {
+            if !cuts.is_started() {
+                let ends = cuts.start().await;
+                self.is_reading_cut = ends.is_some();
+                if let Some(ends) = ends {
+                    self.unread_ends = progress.topic.partitions().into_iter().zip(ends.iter().copied()).collect();
+                }
+            }
+            cuts.truncate(&mut self.records);
+        }
         // The record, its row, and the driver's encoding of it.
         let bytes = |it: &ConsumerRecord| size_of::<Change>() + 3 * it.value.as_ref().map_or(0, |value| value.len());
         let bytes = self.records.iter().map(bytes).sum::<usize>() + progress.consumer.buffered_bytes();
@@ -133,7 +153,10 @@ impl<'a> Input<'a> {
         {
             self.unread_ends.pop();
         }
-        Ok(())
+        match self.cuts.as_mut().filter(|_| self.unread_ends.is_empty()) {
+            Some(cuts) => cuts.finish().await,
+            None => Ok(()),
+        }
     }
 
     /// Before the end is reached, the last change is kept back. Only markers and rejected records may
@@ -181,6 +204,8 @@ impl SinkInput for Input<'_> {
             self.rejections.update(self.task, &self.progress.rejected_topic).await?;
         }
         self.unread_ends = Vec::from_iter(consumer.end_offsets(&partitions).await.map_err(unavailable)?);
+        self.cuts.iter_mut().for_each(Cuts::clear);
+        (self.is_reading_cut, self.returned) = (false, (Vec::new(), 0));
         consumer.assign(&partitions).await.map_err(unavailable)?;
         consumer.seek_many(&starts).await.map_err(unavailable)?;
         self.records.clear();
@@ -201,7 +226,16 @@ impl SinkInput for Input<'_> {
         self.progress.wait_until_stored().await;
         let count = self.returnable_count().min(count_max.max(1));
         self.has_caught_up |= count == self.changes.len();
-        Ok(self.changes.drain(..count).collect())
+        let changes = Vec::from_iter(self.changes.drain(..count));
+        let runs = changes.chunk_by(|one, next| one.position.partition == next.position.partition);
+        runs.filter_map(<[Change]>::last).for_each(|last| set_position(&mut self.returned.0, last.position));
+        self.returned.1 += count as u64;
+        Ok(changes)
+    }
+
+    fn is_within_cut(&self) -> bool {
+        // The last change is kept back until the end is reached.
+        self.is_reading_cut && !self.changes.is_empty() && !self.progress.has_many_rejections()
     }
 
     fn has_caught_up(&self) -> bool {
@@ -217,6 +251,11 @@ impl SinkInput for Input<'_> {
     }
 
     fn acknowledge(&mut self, changes: &[Change]) {
-        self.progress.acknowledge(changes);
+        self.progress.acknowledge(changes.iter().map(|change| &change.position), changes.len() as u64);
+    }
+
+    fn acknowledge_all(&mut self) {
+        let (positions, count) = std::mem::take(&mut self.returned);
+        self.progress.acknowledge(positions.iter(), count);
     }
 }

@@ -1,6 +1,7 @@
 //! Runs the driver of a sink, and beside it stores its progress and reports its lag.
 
 mod backlog;
+mod cut;
 mod input;
 mod progress;
 mod rejections;
@@ -9,6 +10,7 @@ mod rows;
 use std::time::Duration;
 
 use leat_client::OffsetReset;
+use leat_connector_api::descriptors::{Descriptor, Role};
 use leat_connector_api::{Result, Sink, Table};
 use leat_metadata::Connector;
 use leat_values::value::Value;
@@ -36,8 +38,9 @@ pub(crate) async fn run(
     let rows_max = task.buffer_bytes() / (size_of::<Value>() * table.columns.len().max(1));
     let consumer = task.consumer(OffsetReset::None, rows_max.clamp(1, POLL_RECORDS_MAX)).await?;
     let progress = Progress::new(task, connector, consumer, &log.position())?;
+    let applies_cuts = Descriptor::find(&connector.kind).is_some_and(|it| it.role == Role::TableSink);
     let deliver = async {
-        let mut input = Input::open(task, &progress, decoder, table).await?;
+        let mut input = Input::open(task, &progress, decoder, table, applies_cuts).await?;
         progress.report_lag().await?;
         driver.run(task.context(), table, &mut input).await
     };

@@ -1,6 +1,6 @@
 //! What a sink has delivered and rejected, and the retention hold that follows from it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -23,6 +23,9 @@ use crate::topic::{Topic, header};
 
 const STORE_INTERVAL: Duration = Duration::from_millis(500);
 const WRITER_IDS_MAX: usize = 16;
+
+/// The state lists the rejections that are not acknowledged, and must fit a record.
+const PENDING_REJECTIONS_MAX: usize = 10_000;
 
 /// The position of a sink's task (docs/disk.md, "Positions of connectors").
 #[derive(Clone, PartialEq, Message)]
@@ -80,6 +83,8 @@ pub(super) struct Progress<'a> {
     rejections: RefCell<Vec<ProducerRecord>>,
     /// By partition, the offsets of the changes that were read and not acknowledged.
     pending: RefCell<Vec<Range<i64>>>,
+    /// Records are polled, but are not among those yet.
+    pub(super) awaits_boundary: Cell<bool>,
     /// The number of requests to store the state, and how many of them are complete.
     requested: watch::Sender<u64>,
     stored: watch::Sender<u64>,
@@ -99,6 +104,7 @@ impl<'a> Progress<'a> {
             consumer,
             state: RefCell::new(SinkState::decode(state).map_err(unreadable)?),
             rejections: RefCell::default(),
+            awaits_boundary: Cell::new(false),
             requested: watch::Sender::new(0),
             stored: watch::Sender::new(0),
             hold_lock: Mutex::default(),
@@ -136,25 +142,31 @@ impl<'a> Progress<'a> {
         *pending = start..position.offset + 1;
     }
 
-    pub(super) fn acknowledge(&self, changes: &[Change]) {
+    /// Acknowledges `count` changes, of which `positions` has at least the last of each partition.
+    pub(super) fn acknowledge<'p>(&self, positions: impl DoubleEndedIterator<Item = &'p Position>, mut count: u64) {
         let (state, mut pending) = (&mut *self.state.borrow_mut(), self.pending.borrow_mut());
-        for Change { position, .. } in changes.iter().rev() {
+        for position in positions.rev() {
             let pending = &mut pending[position.partition as usize];
             if pending.contains(&position.offset) {
                 pending.start = position.offset + 1;
                 set_position(&mut state.delivered, *position);
             }
         }
-        let is_delivered = |it: &&Change| state.rejected.binary_search_by_key(&order(&it.position), order).is_err();
-        self.task.status.add_rows(self.connector.id(), changes.iter().filter(is_delivered).count() as u64);
         for position in state.rejected.extract_if(.., |it| it.offset < next_offset(&state.delivered, it.partition)) {
+            count = count.saturating_sub(1);
             if position.offset >= next_offset(&state.last_rejected, position.partition) {
                 set_position(&mut state.last_rejected, position);
             }
         }
-        if pending.iter().all(Range::is_empty) {
+        self.task.status.add_rows(self.connector.id(), count);
+        if pending.iter().all(Range::is_empty) && !self.awaits_boundary.get() {
             self.report_idle();
         }
+    }
+
+    /// Whether the driver must acknowledge its changes, even within a cut.
+    pub(super) fn has_many_rejections(&self) -> bool {
+        self.state.borrow().rejected.len() >= PENDING_REJECTIONS_MAX
     }
 
     /// Whether records will be read again whose rejection the state no longer lists.
@@ -201,6 +213,9 @@ impl<'a> Progress<'a> {
     }
 
     pub(super) async fn report_lag(&self) -> Result<()> {
+        if self.awaits_boundary.get() {
+            return Ok(());
+        }
         if self.pending.borrow().iter().all(Range::is_empty) {
             self.report_idle();
             return Ok(());
@@ -270,7 +285,7 @@ pub(super) fn next_offset(positions: &[Position], partition: i32) -> i64 {
     positions.iter().find(|it| it.partition == partition).map_or(0, |it| it.offset + 1)
 }
 
-fn set_position(positions: &mut Vec<Position>, position: Position) {
+pub(super) fn set_position(positions: &mut Vec<Position>, position: Position) {
     match positions.iter_mut().find(|it| it.partition == position.partition) {
         Some(previous) => *previous = position,
         None => positions.push(position),

@@ -2,23 +2,26 @@
 
 mod backlog;
 mod check;
+mod progress;
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use leat_client::{Header, ProducerRecord};
-use leat_connector_api::{Record, Result, SourceOutput};
+use leat_connector_api::{Record, Result, Source, SourceOutput};
 use leat_metadata::Connector;
 use leat_node::clock::timestamp_ms;
+use leat_sql_runtime::boundary::Gate;
 use leat_storage::GroupId;
 use tokio::time::Instant;
 
 pub(crate) use self::backlog::{BACKLOG_WARNING, monitor_backlog};
 use self::check::MessageCheck;
+pub(crate) use self::progress::report_progress;
 use crate::key_set::KeySet;
-use crate::state::StateLog;
-use crate::task::Task;
+use crate::state::{StateLog, moved};
+use crate::task::{Task, unresolved_table};
 use crate::topic::{Topic, batch_bytes, header};
 
 /// Keys and values share allocations of this size.
@@ -45,6 +48,8 @@ pub(crate) struct Output<'a, 't> {
     task: &'a Task,
     log: &'a mut StateLog<'t>,
     targets: Vec<Target<'a>>,
+    /// Open from a boundary to the next commit.
+    gate: &'a mut Gate,
     records: Vec<ProducerRecord>,
     block: BytesMut,
     buffered_bytes: usize,
@@ -52,8 +57,23 @@ pub(crate) struct Output<'a, 't> {
     now_ms: i64,
 }
 
+/// It is open for the tables whose stored position is at a boundary, so pipelines get one also while those are paused,
+/// or the other system is down.
+pub(crate) fn gate(task: &Task, driver: &dyn Source, connectors: &[&Connector], log: &StateLog<'_>) -> Result<Gate> {
+    let topics = connectors.iter().map(|it| it.topic_id());
+    let mut gate = task.pipelines.gates.register(topics, task.group, log.leader_epoch().ok_or_else(moved)?);
+    let complete = connectors.iter().filter(|it| driver.is_at_boundary(&unresolved_table(it), &log.position()));
+    gate.open(complete.map(|it| it.topic_id()));
+    Ok(gate)
+}
+
 impl<'a, 't> Output<'a, 't> {
-    pub(crate) fn new(task: &'a Task, connectors: &[&'a Connector], log: &'a mut StateLog<'t>) -> Result<Self> {
+    pub(crate) fn new(
+        task: &'a Task,
+        connectors: &[&'a Connector],
+        log: &'a mut StateLog<'t>,
+        gate: &'a mut Gate,
+    ) -> Result<Self> {
         let mut targets = Vec::new();
         for &connector in connectors {
             let topic = Topic::find(&task.server, connector.topic_id())?;
@@ -61,7 +81,16 @@ impl<'a, 't> Output<'a, 't> {
             let check = MessageCheck::new(&task.definition(connector)?);
             targets.push(Target { connector, topic, rejected_topic, check, row_count: 0, rejected_count: 0 });
         }
-        Ok(Output { task, log, targets, records: Vec::new(), block: BytesMut::new(), buffered_bytes: 0, now_ms: 0 })
+        Ok(Output {
+            task,
+            log,
+            targets,
+            gate,
+            records: Vec::new(),
+            block: BytesMut::new(),
+            buffered_bytes: 0,
+            now_ms: 0,
+        })
     }
 
     fn copy_bytes(&mut self, bytes: &[u8]) -> Bytes {
@@ -153,6 +182,7 @@ impl SourceOutput for Output<'_, '_> {
         let (started_at, was_full) = (Instant::now(), self.is_full());
         // The producer's batches are a second copy.
         let reservation = self.task.reserve(2 * std::mem::take(&mut self.buffered_bytes)).await?;
+        self.gate.close().await;
         self.log.commit(&std::mem::take(&mut self.records), position).await?;
         drop(reservation);
         for target in &mut self.targets {
@@ -162,6 +192,14 @@ impl SourceOutput for Output<'_, '_> {
         if !was_full {
             tokio::time::sleep_until(started_at + COMMIT_INTERVAL_MIN).await;
         }
+        Ok(())
+    }
+
+    fn mark_boundary(&mut self, tables: &[usize]) -> Result<()> {
+        // After an election, no request passes this gate, so the next run must register another.
+        let partition = self.task.server.partition_of(self.task.group);
+        partition.filter(|it| it.leader_epoch() == self.gate.leader_epoch()).ok_or_else(moved)?;
+        self.gate.open(tables.iter().map(|&table| self.targets[table].topic.id));
         Ok(())
     }
 

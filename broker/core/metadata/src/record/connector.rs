@@ -203,6 +203,11 @@ impl Connector {
         uuid(&self.task_id)
     }
 
+    /// The partition of the state topic whose leader runs it.
+    pub fn state_partition(&self) -> i32 {
+        i32::from(self.task_id().as_bytes()[15]) % crate::CONNECTOR_STATE_PARTITIONS
+    }
+
     pub fn topic_id(&self) -> Uuid {
         uuid(&self.topic_id)
     }

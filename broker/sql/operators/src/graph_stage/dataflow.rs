@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use leat_formats::Warnings;
 use leat_plan::PlanError;
-use leat_plan::graph::{Graph, JoinFilter, NodeCounts, NodeId, NodeKind, Phase};
+use leat_plan::graph::{Graph, JoinFilter, NodeCounts, NodeId, NodeKind, Phase, StageId};
 use leat_rows::Batch;
 use leat_rows::codec::{CorruptState, Reader, note_negative_zero, put_bytes, put_len};
 use leat_state::Store;
@@ -79,6 +79,11 @@ impl StageConfig {
     /// is written even if it leaves its row as it was.
     pub fn writes_every_update(&self) -> bool {
         self.flush_rows == 1
+    }
+
+    /// See [`Graph::boundary_scans`]. A pipeline that writes every update waits for none.
+    pub(super) fn boundary_scans(&self) -> &[StageId] {
+        if self.writes_every_update() { &[] } else { &self.graph.boundary_scans }
     }
 
     /// What the operator of each node is built from.

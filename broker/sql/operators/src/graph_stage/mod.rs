@@ -32,6 +32,7 @@ use leat_state::{Export, Store};
 use leat_values::overflow;
 use leat_values::value::{Type, Value};
 
+pub use self::cuts::{Boundary, BoundaryDemand};
 use self::cuts::{Inbox, Outbox, Sequencer};
 use self::dataflow::{Call, Dataflow, Rewrite};
 use self::exchange::Route;
@@ -43,6 +44,7 @@ pub use self::scan_decoder::{DecodedEntry, ScanDecoder};
 pub use self::upgrade::StageUpgrade;
 use super::side_outputs::{Cause, OUTPUT_PORT, PAIR_PORT, SideOutputs, SideRow};
 use crate::failure::{class_headers, reports_classes};
+use crate::operator::Flush;
 use crate::stage::{Emission, StageError, Target, TickDemand, batch_bytes, emission_bytes, header};
 
 /// [`GraphStage::run`] pauses after this many bytes of emissions, or this many calls to operators.
@@ -180,14 +182,55 @@ impl GraphStage {
         self.start_entry();
         match &mut self.input {
             Input::Scan(scan) => scan.push_tick(elapsed_ms, wall_ms),
-            Input::Exchange(receiver) if self.dataflow.clock_deadline().is_some() => {
+            Input::Exchange(_) if self.dataflow.clock_deadline().is_some() => {
                 self.dataflow.set_clock(wall_ms);
-                self.dataflow.start_flush(receiver.last_flush);
+                self.dataflow.start_flush(self.inbox.as_ref().map_or(Flush::All, |inbox| inbox.last_flush()));
                 self.inbox.iter_mut().for_each(|inbox| inbox.push_step_end());
             }
             Input::Exchange(_) => {}
-            Input::Sequencer(sequencer) => sequencer.end_cut(),
+            Input::Sequencer(sequencer) => sequencer.push_tick(),
         }
+    }
+
+    /// Notes the offset at which the entry that is being pushed ends.
+    pub fn set_offset(&mut self, offset: i64) {
+        self.outbox.iter_mut().for_each(|outbox| _ = outbox.set_offset(offset));
+    }
+
+    /// Like [`GraphStage::set_offset`], for a transaction marker or an aborted batch. Returns whether there is work to run.
+    pub fn push_skipped(&mut self, offset: i64) -> bool {
+        let is_reported = self.outbox.as_mut().is_some_and(|outbox| outbox.set_offset(offset));
+        if let (Input::Scan(scan), true) = (&mut self.input, is_reported) {
+            scan.push_step_end();
+            self.is_idle = false;
+        }
+        is_reported
+    }
+
+    /// Queues a boundary for the sequencer.
+    pub fn push_boundary(&mut self, boundary: &Boundary) {
+        if let Input::Sequencer(sequencer) = self.start_entry() {
+            sequencer.push_boundary(boundary);
+        }
+    }
+
+    /// What the sequencer needs to write further results.
+    pub fn boundary_demand(&self) -> Option<BoundaryDemand> {
+        if let Input::Sequencer(sequencer) = &self.input { sequencer.boundary_demand() } else { None }
+    }
+
+    /// Queues the changes that the sink keeps for a boundary. Returns whether it keeps any.
+    pub fn push_kept_changes(&mut self) -> bool {
+        let Some(inbox) = self.inbox.as_mut().filter(|inbox| inbox.is_partial()) else { return false };
+        inbox.end_partial();
+        self.start_entry();
+        self.dataflow.start_flush(Flush::Cut);
+        true
+    }
+
+    /// Called when the loss of some of the pipeline's log entries is accepted.
+    pub fn accept_loss(&mut self) {
+        self.outbox.iter_mut().for_each(|outbox| outbox.forget_position());
     }
 
     /// The value of `NOW()` in the stage's temporal filters; `None` without one.
@@ -320,7 +363,7 @@ impl GraphStage {
                 let fed = match (&mut self.input, &mut self.inbox) {
                     (Input::Scan(scan), _) => scan.feed(dataflow, store, out)?,
                     (Input::Exchange(receiver), Some(inbox)) => inbox.feed(receiver, dataflow, store)?,
-                    (Input::Exchange(receiver), None) => receiver.feed(dataflow, store)?,
+                    (Input::Exchange(receiver), None) => receiver.feed(Flush::All, dataflow, store)?,
                     (Input::Sequencer(sequencer), _) => {
                         // It has no operators to count.
                         calls += 1;
@@ -354,7 +397,8 @@ impl GraphStage {
     fn end_step(&mut self, out: &mut Vec<Emission>, first_new: usize) {
         if let Some(outbox) = &mut self.outbox {
             outbox.add(out, first_new);
-            outbox.end_step(self.inbox.as_mut().map_or(0, |inbox| inbox.take_cut()), out);
+            let is_complete = matches!(&self.input, Input::Scan(scan) if scan.is_complete());
+            outbox.end_step(self.inbox.as_mut().map_or(0, |inbox| inbox.take_cut()), is_complete, out);
         }
     }
 
@@ -426,9 +470,13 @@ impl GraphStage {
         }
     }
 
-    /// The offset of the first cut that an exchange stage has read, but whose rows have yet to arrive.
+    /// The offset of the first cut that an exchange stage has read, but whose rows have yet to arrive, or of the first
+    /// report that waits for a boundary.
     pub fn pending_offset(&self) -> Option<i64> {
-        self.inbox.as_ref()?.pending_offset()
+        match &self.input {
+            Input::Sequencer(sequencer) => sequencer.pending_offset(),
+            Input::Scan(_) | Input::Exchange(_) => self.inbox.as_ref()?.pending_offset(),
+        }
     }
 
     /// The size of the records in the store that wait for their cut.
@@ -453,7 +501,8 @@ impl GraphStage {
     /// earlier time.
     pub fn output_watermark(&self) -> Option<i64> {
         let last = self.dataflow.vertices.last().filter(|last| last.node + 1 == self.graph.nodes.len())?;
-        let is_forwarded = self.is_idle && self.graph.sink()?.forwards_watermark;
+        let is_written = self.is_idle && self.inbox.as_ref().is_none_or(|inbox| !inbox.is_partial());
+        let is_forwarded = is_written && self.graph.sink()?.forwards_watermark;
         Some(last.output.watermark).filter(|&watermark| is_forwarded && watermark != MIN_TIMESTAMP)
     }
 
@@ -469,6 +518,9 @@ impl GraphStage {
 
     pub fn tick_demand(&self) -> TickDemand {
         match &self.input {
+            Input::Scan(scan) if scan.is_loaded() && self.outbox.as_ref().is_some_and(|it| it.owes_position()) => {
+                TickDemand::Flush
+            }
             Input::Scan(scan) => scan.tick_demand(),
             Input::Sequencer(sequencer) if sequencer.has_open_cut() => TickDemand::Flush,
             Input::Exchange(_) | Input::Sequencer(_) => TickDemand::None,

@@ -92,8 +92,6 @@ pub(super) struct Receiver {
     rows: Option<(usize, Batch)>,
     /// Progress applies at its place among the rows, instead of at the end of the entry.
     keeps_progress_order: bool,
-    /// The flush that ends the work on some input.
-    pub(super) last_flush: Flush,
     has_lookups: bool,
 }
 
@@ -118,7 +116,6 @@ impl Receiver {
             rows: None,
             keeps_progress_order: config.graph.is_lowered,
             has_lookups: config.graph.nodes.iter().any(|node| node.stage == config.stage && node.kind.is_lookup()),
-            last_flush: if config.graph.has_cuts { Flush::Cut } else { Flush::All },
         }
     }
 
@@ -169,8 +166,13 @@ impl Receiver {
         ports.reduce(|left, right| (left.0.min(right.0), left.1.max(right.1)))
     }
 
-    /// Queues the next events. The dataflow has processed all earlier ones.
-    pub(super) fn feed(&mut self, dataflow: &mut Dataflow, state: &mut Store) -> Result<Fed, StageError> {
+    /// Queues the next events. The dataflow has processed all earlier ones. `last_flush` ends the work on some input.
+    pub(super) fn feed(
+        &mut self,
+        last_flush: Flush,
+        dataflow: &mut Dataflow,
+        state: &mut Store,
+    ) -> Result<Fed, StageError> {
         match std::mem::replace(&mut self.work, Work::Idle) {
             Work::Idle => return Ok(Fed::Nothing),
             Work::Entry(mut records) => match records.next_ref() {
@@ -209,7 +211,7 @@ impl Receiver {
             }
             Work::Finish => {
                 self.inlets.iter().for_each(|inlet| inlet.send_progress(dataflow));
-                dataflow.start_flush(self.last_flush);
+                dataflow.start_flush(last_flush);
                 self.work = Work::Align;
             }
             Work::Align => return Ok(self.end_alignment()),

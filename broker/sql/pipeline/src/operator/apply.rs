@@ -19,6 +19,8 @@ pub(super) enum Paused {
     },
     /// See [`Operator::start_flush_before`].
     BeforeEntry,
+    /// The sink writes what it has kept, since the next generation may have other columns.
+    InSwitch(Switch),
 }
 
 impl Operator {
@@ -38,7 +40,7 @@ impl Operator {
                 return self.resume(out);
             }
             Entry::Skipped(header) => {
-                if self.stage.push_header(header) {
+                if self.stage.push_header(header) | self.stage.push_skipped(header.next_offset()) {
                     self.paused = Some(Paused::InEntry { end_offset: header.next_offset() });
                     return self.resume(out);
                 }
@@ -51,10 +53,17 @@ impl Operator {
                 self.flushed_offset = self.flushed_offset();
                 return Ok(NextAction::Continue);
             }
+            Entry::Control(Control::Switch(switch)) if self.is_next(*switch) && self.stage.push_kept_changes() => {
+                self.paused = Some(Paused::InSwitch(*switch));
+                return self.resume(out);
+            }
             Entry::Control(Control::Switch(switch)) => self.apply_switch(*switch),
-            Entry::Control(Control::SnapshotRequest { pipeline } | Control::LossAccepted { pipeline })
+            Entry::Control(control @ (Control::SnapshotRequest { pipeline } | Control::LossAccepted { pipeline }))
                 if *pipeline == self.role.pipeline.number =>
             {
+                if matches!(control, Control::LossAccepted { .. }) {
+                    self.stage.accept_loss();
+                }
                 // After a snapshot, no replay finds the acceptance again.
                 self.request_snapshot();
                 NextAction::Continue
@@ -65,6 +74,7 @@ impl Operator {
             }
             Entry::Control(control) => {
                 self.stage.push_control(control);
+                self.stage.set_offset(self.next_offset);
                 self.has_rows_since_tick &= !matches!(control, Control::Tick(_));
                 self.paused = Some(Paused::InEntry { end_offset: self.next_offset });
                 return self.resume(out);
@@ -93,9 +103,16 @@ impl Operator {
         self.advance_sequences(&out[first_new_emission..]);
         if step.is_done {
             self.paused = None;
-            if let Paused::InEntry { end_offset } = paused {
-                self.next_offset = end_offset;
-                self.finish_entry();
+            match paused {
+                Paused::InEntry { end_offset } => {
+                    self.next_offset = end_offset;
+                    self.finish_entry();
+                }
+                Paused::BeforeEntry => {}
+                Paused::InSwitch(switch) => {
+                    self.finish_entry();
+                    return Ok(self.apply_switch(switch));
+                }
             }
         }
         Ok(step.savepoint.map_or(NextAction::Continue, NextAction::Savepoint))
@@ -123,6 +140,7 @@ impl Operator {
         let end_offset = BatchHeader::parse(batch)?.next_offset();
         self.stage.push_batch(batch, self.restart_offset)?;
         self.has_rows_since_tick |= end_offset > self.restart_offset;
+        self.stage.set_offset(end_offset.max(self.next_offset));
         Ok(end_offset.max(self.next_offset))
     }
 
@@ -132,8 +150,12 @@ impl Operator {
         self.replay_cost_bytes += ENTRY_REPLAY_COST_BYTES;
     }
 
+    fn is_next(&self, switch: Switch) -> bool {
+        switch.pipeline == self.role.pipeline.number && switch.generation > self.generation
+    }
+
     fn apply_switch(&mut self, switch: Switch) -> NextAction {
-        if switch.pipeline != self.role.pipeline.number || switch.generation <= self.generation {
+        if !self.is_next(switch) {
             return NextAction::Continue;
         }
         self.generation = switch.generation;

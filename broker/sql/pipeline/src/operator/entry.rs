@@ -16,11 +16,13 @@
 //!                        | 10 partitions of a source | scan u8 | count u32
 //!                        | 11 snapshot request
 //!                        | 12 losses are accepted
+//!                        | 13 boundary | number u64 | for each source: scan u8 | partitions u32 | end offset i64 ...
 //! snapshot  pipeline u64 | stage u8 | entry u64 | next offset i64 | part u32 | parts u32 | the next bytes of the state
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use leat_formats::schema::VisibleSchemas;
+use leat_operators::Boundary;
 use leat_operators::stage::Barrier;
 use leat_plan::Stage;
 use leat_protocol::records::entry::EntryKind;
@@ -186,6 +188,11 @@ pub enum Control {
     LossAccepted {
         pipeline: u64,
     },
+    /// For the sequencer; from feature level 6.
+    Boundary {
+        pipeline: u64,
+        boundary: Boundary,
+    },
 }
 
 /// A producer id has 20 bits for the partition.
@@ -203,6 +210,16 @@ const OP_START_ADDED: u8 = 9;
 const OP_SOURCE_PARTITIONS: u8 = 10;
 const OP_SNAPSHOT_REQUEST: u8 = 11;
 const OP_LOSS_ACCEPTED: u8 = 12;
+const OP_BOUNDARY: u8 = 13;
+
+fn decode_boundary(cursor: &mut Bytes) -> Result<Boundary, bytes::TryGetError> {
+    let mut boundary = Boundary { number: cursor.try_get_u64()?, ..Boundary::default() };
+    while !cursor.is_empty() {
+        let (scan, partitions) = (cursor.try_get_u8()?, cursor.try_get_u32()?);
+        boundary.ends.insert(scan.into(), (0..partitions).map(|_| cursor.try_get_i64()).collect::<Result<_, _>>()?);
+    }
+    Ok(boundary)
+}
 
 impl Control {
     pub fn encode(&self) -> (EntryKind, Bytes) {
@@ -286,6 +303,17 @@ impl Control {
                 out.put_u8(OP_LOSS_ACCEPTED);
                 EntryKind::Pipeline
             }
+            Control::Boundary { pipeline, boundary } => {
+                out.put_u64(*pipeline);
+                out.put_u8(OP_BOUNDARY);
+                out.put_u64(boundary.number);
+                for (&scan, ends) in &boundary.ends {
+                    out.put_u8(scan as u8);
+                    out.put_u32(ends.len() as u32);
+                    ends.iter().for_each(|&end| out.put_i64(end));
+                }
+                EntryKind::Pipeline
+            }
             Control::Snapshot(snapshot) => {
                 out.put_u64(snapshot.pipeline);
                 out.put_u8(snapshot.stage.to_disk());
@@ -352,6 +380,7 @@ impl Control {
                     }
                     OP_SNAPSHOT_REQUEST => Some(Control::SnapshotRequest { pipeline }),
                     OP_LOSS_ACCEPTED => Some(Control::LossAccepted { pipeline }),
+                    OP_BOUNDARY => Some(Control::Boundary { pipeline, boundary: decode_boundary(&mut cursor)? }),
                     OP_SWITCH => Some(Control::Switch(Switch { pipeline, generation: cursor.try_get_u32()? })),
                     _ => None,
                 }
@@ -398,6 +427,10 @@ mod tests {
             ),
             (Control::SnapshotRequest { pipeline: 1 }, vec![0, 0, 0, 0, 0, 0, 0, 1, 11]),
             (Control::LossAccepted { pipeline: 1 }, vec![0, 0, 0, 0, 0, 0, 0, 1, 12]),
+            (
+                Control::Boundary { pipeline: 1, boundary: Boundary { number: 2, ends: [(3, vec![4])].into() } },
+                vec![0, 0, 0, 0, 0, 0, 0, 1, 13, 0, 0, 0, 0, 0, 0, 0, 2, 3, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4],
+            ),
             (
                 Control::Tick(Tick { elapsed_ms: 1, wall_ms: 2, awaited_ms: 0 }),
                 vec![0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2],

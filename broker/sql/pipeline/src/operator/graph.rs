@@ -4,7 +4,7 @@ use bytes::Bytes;
 use leat_formats::Warning;
 use leat_formats::schema::VisibleSchemas;
 use leat_operators::stage::{Emission, MergeCounts, SourceCounts, StageError, TickDemand};
-use leat_operators::{GraphStage, RestoreError, RunOutcome};
+use leat_operators::{BoundaryDemand, GraphStage, RestoreError, RunOutcome};
 use leat_plan::Stage;
 use leat_plan::graph::{NodeCounts, NodeId};
 use leat_protocol::records::BatchHeader;
@@ -32,6 +32,22 @@ impl StageRunner for GraphRunner {
         self.stage.push_header(header)
     }
 
+    fn set_offset(&mut self, offset: i64) {
+        self.stage.set_offset(offset);
+    }
+
+    fn push_skipped(&mut self, offset: i64) -> bool {
+        self.stage.push_skipped(offset)
+    }
+
+    fn push_kept_changes(&mut self) -> bool {
+        self.stage.push_kept_changes()
+    }
+
+    fn accept_loss(&mut self) {
+        self.stage.accept_loss();
+    }
+
     fn push_control(&mut self, control: &Control) {
         let (stage, pipeline, scan) = (&mut self.stage, &self.role.pipeline, self.role.stage.scan_index());
         // A savepoint can precede the start entry of the pipeline that it was taken of.
@@ -55,6 +71,9 @@ impl StageRunner for GraphRunner {
             }
             Control::AlignmentAbort(abort) if abort.pipeline == pipeline.number => {
                 stage.push_alignment_abort(abort.savepoint);
+            }
+            Control::Boundary { pipeline: number, boundary } if *number == pipeline.number => {
+                stage.push_boundary(boundary);
             }
             _ => {}
         }
@@ -125,6 +144,10 @@ impl StageRunner for GraphRunner {
 
     fn pending_offset(&self) -> Option<i64> {
         self.stage.pending_offset()
+    }
+
+    fn boundary_demand(&self) -> Option<BoundaryDemand> {
+        self.stage.boundary_demand()
     }
 
     fn next_trigger(&self) -> Option<i64> {

@@ -38,6 +38,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use leat_operators::BoundaryDemand;
 use leat_operators::stage::{Emission, Target};
 use leat_plan::{PlanError, Stage};
 pub use leat_state::Backend;
@@ -178,6 +179,11 @@ impl Operator {
         }
         // The start entry has no offset, so its results count as those of the record before it.
         self.stage.pending_offset().unwrap_or(self.next_offset.saturating_sub(self.stage.awaits_start().into()))
+    }
+
+    /// What a sequencer needs to write further results.
+    pub fn boundary_demand(&self) -> Option<BoundaryDemand> {
+        self.stage.boundary_demand()
     }
 
     /// Called after a restart, once all existing entries have been applied.

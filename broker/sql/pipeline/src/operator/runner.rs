@@ -6,8 +6,8 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use leat_formats::Warning;
 use leat_formats::schema::VisibleSchemas;
-use leat_operators::RestoreError;
 use leat_operators::stage::{Emission, MergeCounts, SourceCounts, TickDemand};
+use leat_operators::{BoundaryDemand, RestoreError};
 use leat_plan::graph::{NodeCounts, NodeId};
 use leat_protocol::records::BatchHeader;
 use leat_state::Store;
@@ -33,6 +33,17 @@ pub trait StageRunner: Debug + Send {
     fn push_header(&mut self, _header: &BatchHeader) -> bool {
         false
     }
+    /// Notes the offset at which the entry that is being queued ends.
+    fn set_offset(&mut self, _offset: i64) {}
+    /// Queues a transaction marker or an aborted batch, which ends at an offset. Returns whether there is work.
+    fn push_skipped(&mut self, _offset: i64) -> bool {
+        false
+    }
+    /// Queues the results that wait for a boundary. Returns whether there are any.
+    fn push_kept_changes(&mut self) -> bool {
+        false
+    }
+    fn accept_loss(&mut self) {}
     /// Queues a control entry, if it concerns this stage.
     fn push_control(&mut self, _control: &Control) {}
     fn push_advance(&mut self, _watermark: i64) {}
@@ -83,6 +94,9 @@ pub trait StageRunner: Debug + Send {
     /// The size of such records.
     fn pending_bytes(&self) -> u64 {
         0
+    }
+    fn boundary_demand(&self) -> Option<BoundaryDemand> {
+        None
     }
     fn next_trigger(&self) -> Option<i64> {
         None

@@ -88,6 +88,10 @@ pub struct Graph {
     /// has a [sequencer](Graph::sequencer) for that. From feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_cuts: bool,
+    /// The source stages of a graph with cuts whose topics have a writer with boundaries. Results are written only
+    /// for a cut that ends at those.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub boundary_scans: Vec<StageId>,
     /// A condition of a join or of `HAVING` that fails rejects its row, instead of counting as false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_strict: bool,
@@ -156,6 +160,12 @@ impl Graph {
     pub fn needs_cuts(&self) -> bool {
         let writes_upserts = self.sink().is_some_and(|sink| sink.output.schemas.envelope.is_none());
         writes_upserts && !self.is_lowered && self.stages.len() > 1 && self.is_changing(self.nodes.len() - 1)
+    }
+
+    /// Whether the pipeline gives boundaries to the readers of its output, and can wait for those of its sources.
+    /// The stream of a lookup join waits for the sequencer, which a boundary would stop.
+    pub fn has_boundaries(&self) -> bool {
+        self.has_cuts && !self.nodes.iter().any(|node| node.kind.is_lookup())
     }
 
     /// The stage that decides the cuts. It has no nodes, and its id follows those of the others.

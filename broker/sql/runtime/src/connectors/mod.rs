@@ -14,16 +14,23 @@ mod redaction;
 mod secrets;
 pub mod status;
 
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
+use leat_connector_api::descriptors::Descriptor;
 use leat_connector_api::{Column, Driver, Error, Result, Table};
 use leat_metadata::{Connector, ConnectorState, Image};
+use leat_node::peers::StagePartition;
+use leat_protocol::Uuid;
 use parking_lot::Mutex;
 
 pub use self::inheritance::{is_inherited, new_connector, pause_inherited, resume_records};
 pub use self::redaction::scrub;
 pub use self::secrets::{seal, unseal};
 use crate::Pipelines;
+
+/// A source reports its progress like a pipeline with this one task, and with the number of its table's statement.
+pub const SOURCE_TASK: StagePartition = (0, 0);
 
 #[derive(Debug, Default)]
 pub struct Connectors {
@@ -47,6 +54,17 @@ impl Connectors {
     pub fn driver(&self, kind: &str) -> Option<Arc<dyn Driver>> {
         self.drivers().iter().find(|driver| driver.descriptor().name == kind).cloned()
     }
+}
+
+/// Whether a connector writes its table's topic.
+pub fn is_source(connector: &Connector) -> bool {
+    Descriptor::find(&connector.kind).is_some_and(Descriptor::is_source)
+}
+
+/// For each topic that a connector writes, the number of its table's statement.
+pub(crate) fn source_numbers(image: &Image) -> HashMap<Uuid, u64> {
+    let sources = image.live_connectors().filter(|it| is_source(it));
+    sources.filter_map(|it| Some((it.topic_id(), image.statement(&it.name)?.number))).collect()
 }
 
 /// A connector as its driver gets it; a dropped one has no columns. This may compile statements, which

@@ -14,6 +14,7 @@ use leat_operators::ScanInput;
 use leat_plan::StartPosition;
 use leat_plan::graph::ScanRange;
 use leat_planner::notice::{Code, Notice};
+use leat_protocol::Uuid;
 use leat_storage::GroupId;
 use prost::Message as _;
 
@@ -23,6 +24,7 @@ use super::replica::{self, OUTAGE_TIMEOUT, RETRY_BACKOFF, START_TIMEOUT, cannot_
 use super::seek::Seek;
 use super::watch::{Tail, Watch, WatchedPartition};
 use crate::account::{Account, Reservation};
+use crate::boundary::Ends;
 use crate::{Error, Pipelines};
 
 /// How many partitions a query opens at once.
@@ -126,6 +128,8 @@ pub struct Cursors<'a> {
     prefetcher: Prefetcher<FetchResponse>,
     has_read: bool,
     last_entry_at: Instant,
+    /// Where bounded scans of these topics end.
+    cuts: BTreeMap<Uuid, Ends>,
     notices: Vec<Notice>,
 }
 
@@ -141,12 +145,22 @@ impl<'a> Cursors<'a> {
             prefetcher: Prefetcher::default(),
             has_read: false,
             last_entry_at: Instant::now(),
+            cuts: BTreeMap::new(),
             notices: Vec::new(),
         }
     }
 
     pub fn all(&self) -> &[Cursor] {
         &self.cursors
+    }
+
+    /// If a topic is that of a view, makes all its bounded scans end at one cut.
+    pub async fn end_at_cut(&mut self, topic: &Topic) {
+        if !self.cuts.contains_key(&topic.id) {
+            let (ends, notice) = super::view_cut(self.pipelines, topic).await;
+            self.cuts.insert(topic.id, ends);
+            self.notices.extend(notice);
+        }
     }
 
     /// Opens all partitions of a topic, and returns the indexes of their cursors. Their ends include
@@ -159,7 +173,14 @@ impl<'a> Cursors<'a> {
         is_bounded: bool,
     ) -> Result<Range<usize>, Error> {
         let (pipelines, account, name) = (self.pipelines, &self.account, Arc::<str>::from(&*topic.name));
+        let cut = self.cuts.get(&topic.id).filter(|_| is_bounded);
         let seek = async |group: GroupId| -> Result<Fetch, Error> {
+            if let Some(&end_offset) = cut.and_then(|ends| ends.get(group.partition.unsigned_abs() as usize)) {
+                let seek = Seek::new(group.partition, start, range, end_offset, is_bounded);
+                let fetch = replica::read_with_retry(pipelines, account, group, &seek).await?;
+                // Unlike `until_offset`, this end grows if compaction removes a record in favor of a later one.
+                return Ok(Fetch { end_offset, end_index: 0, ..fetch });
+            }
             let end_offset = match pipelines.server.read_index_with_retry(group, Instant::now() + START_TIMEOUT).await {
                 // A continuous query can start with what the local replica has.
                 Err(_)

@@ -67,7 +67,7 @@ async fn read(
     partition: i32,
     mut range: KeyRange,
 ) -> Option<LookupResult> {
-    let mut scan = TableScan::of_partitions(pipelines, topic, partition..partition + 1).await.ok()?;
+    let mut scan = TableScan::of_partitions(pipelines, topic, partition..partition + 1, &[]).await.ok()?;
     let mut found = LookupResult::default();
     while let Some((_, records, _)) = scan.next_page(account, &mut range).await.ok()? {
         add(&mut found, records.into_iter().map(|record| (partition, record)))?;

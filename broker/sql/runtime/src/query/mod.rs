@@ -9,6 +9,7 @@
 //! can serve the next one.
 
 mod cursors;
+mod cut;
 mod fetch;
 mod key_index;
 mod lookup;
@@ -29,15 +30,19 @@ use leat_node::peers::{PeerRequest, PeerResponse};
 use leat_node::server::Server;
 use leat_protocol::ErrorCode;
 use leat_replica::wire::Group;
+use leat_storage::GroupId;
 use parking_lot::Mutex;
 use prost::Message;
 
 pub use self::cursors::{Cursor, Cursors};
+pub use self::cut::view_cut;
 pub use self::key_index::KeyColumns;
 pub use self::lookup::{LookupResult, look_up};
 pub use self::registry::{QueryId, QueryReport, Registration, list, terminate};
+pub(crate) use self::replica::unavailable;
 pub use self::table::{KeyRange, KeyedRecord, TableScan};
 use crate::account::Account;
+use crate::boundary::BoundaryRequest;
 use crate::connectors::status::TableReports;
 use crate::{Error, Pipelines};
 
@@ -64,7 +69,7 @@ struct Request {
     /// The partition of a read.
     #[prost(message, optional, tag = "1")]
     group: Option<Group>,
-    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
     operation: Option<Operation>,
 }
 
@@ -88,6 +93,8 @@ enum Operation {
     /// From feature level 6.
     #[prost(message, tag = "9")]
     OrderMarkers(MarkerOrder),
+    #[prost(message, tag = "10")]
+    Boundary(BoundaryRequest),
 }
 
 async fn send<R: Message + Default>(server: &Server, node: i32, request: Request) -> Result<R, Error> {
@@ -107,6 +114,15 @@ pub(crate) async fn order_markers(server: &Server, node: i32, order: MarkerOrder
     send(server, node, Request { group: None, operation: Some(Operation::OrderMarkers(order)) }).await
 }
 
+pub(crate) async fn boundary<R: Message + Default>(
+    server: &Server,
+    node: i32,
+    group: Option<GroupId>,
+    request: BoundaryRequest,
+) -> Result<R, Error> {
+    send(server, node, Request { group: group.map(Into::into), operation: Some(Operation::Boundary(request)) }).await
+}
+
 /// Handles [`PeerRequest::Query`].
 pub async fn handle_request(pipelines: &Pipelines, request: Bytes) -> Result<PeerResponse, ApiError> {
     let Ok(Request { group, operation: Some(operation) }) = Request::decode(request) else {
@@ -123,6 +139,11 @@ pub async fn handle_request(pipelines: &Pipelines, request: Bytes) -> Result<Pee
         Operation::OrderMarkers(order) => {
             pipelines.server.marker_orders.set(order);
             Bytes::new()
+        }
+        Operation::Boundary(request) => {
+            let response = request.serve(pipelines).await;
+            let failed = |error: Error| ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, error.to_string());
+            response.map_err(failed)?.encode_to_vec().into()
         }
         Operation::ConnectorReports(_) => pipelines.connectors.statuses.reports().encode_to_vec().into(),
     };

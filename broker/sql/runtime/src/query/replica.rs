@@ -101,7 +101,7 @@ pub(super) fn is_transient(error: &Error) -> bool {
     matches!(error, Error::Api(it) if [ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::NOT_CONTROLLER].contains(&it.code))
 }
 
-pub(super) fn unavailable(reason: &str) -> Error {
+pub(crate) fn unavailable(reason: &str) -> Error {
     ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, reason).into()
 }
 

@@ -114,18 +114,23 @@ pub struct TableScan<'a> {
 }
 
 impl<'a> TableScan<'a> {
-    pub async fn open(pipelines: &'a Pipelines, topic: &'a Topic) -> Result<TableScan<'a>, Error> {
-        TableScan::of_partitions(pipelines, topic, 0..topic.partition_count()).await
+    /// The partitions that `ends` has end there.
+    pub async fn open(pipelines: &'a Pipelines, topic: &'a Topic, ends: &[i64]) -> Result<TableScan<'a>, Error> {
+        TableScan::of_partitions(pipelines, topic, 0..topic.partition_count(), ends).await
     }
 
     pub(super) async fn of_partitions(
         pipelines: &'a Pipelines,
         topic: &'a Topic,
         partitions: Range<i32>,
+        ends: &[i64],
     ) -> Result<TableScan<'a>, Error> {
         let open = async |partition: i32| -> Result<(GroupId, PageRequest), Error> {
             let group = GroupId { topic_id: topic.id, partition };
-            let end_offset = pipelines.server.read_index_with_retry(group, Instant::now() + START_TIMEOUT).await;
+            let end_offset = match ends.get(index(group)) {
+                Some(&end) => Ok(end),
+                None => pipelines.server.read_index_with_retry(group, Instant::now() + START_TIMEOUT).await,
+            };
             let end_offset = end_offset.map_err(|error| cannot_read(&topic.name, group, error.into()))?;
             Ok((group, PageRequest { end_offset, ..PageRequest::default() }))
         };

@@ -53,6 +53,7 @@ impl ActiveTask<'_> {
             self.follow_writers().await?;
             self.record_output_watermark();
             self.abort_stale_alignment().await?;
+            self.exchange_boundaries().await;
             if self.pass_rollback(leader_epoch).await? {
                 continue;
             }
@@ -94,6 +95,9 @@ impl ActiveTask<'_> {
             Err(error) if error.is_remote() => Err(error),
             entries => Ok(entries.map_err(TaskExit::stopped)?),
         };
+        if let (Some(tables), Ok(entries)) = (&self.task.lookup_tables, &entries) {
+            tables.note_entries(entries);
+        }
         // A stage that waits for the store is behind, so the others do not take it for idle.
         let pace = entries.as_ref().map_or(Pace::Behind, |entries| {
             self.pace.after_read(self.operator.next_index() + entries.len() as u64 <= applied_index)

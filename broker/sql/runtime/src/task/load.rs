@@ -175,6 +175,7 @@ impl Task {
             writers_watermark: MIN_TIMESTAMP,
             writers_checked_at: None,
             alignment: None,
+            boundaries: super::Boundaries::new(self),
             announced_partitions: self.implied_partitions(),
             forwarded_watermarks: BTreeMap::new(),
             committed_wall_ms: i64::MIN,

@@ -4,30 +4,32 @@
 //! have delivered what was in their inputs. That delays its emissions and changes none, so nothing of it
 //! is in a log. The tasks of a pipeline on one node share these checks.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use leat_pipeline::operator::{OperatorId, Pipeline};
+use leat_node::inserts::is_insert;
+use leat_pipeline::operator::{Entry, OperatorId, Pipeline};
 use leat_plan::Stage;
+use leat_protocol::records::BatchHeader;
 use leat_sql_catalog::{Catalog, CatalogEntry, StageTasks};
 use leat_storage::GroupId;
 use tokio::sync::Mutex;
 
 use super::Task;
-use super::stall::STALL_POLL_INTERVAL;
+use super::stall::{REPORTED_WAIT_MIN, STALL_POLL_INTERVAL, is_long, poll_interval};
 use crate::tables::TRANSACTION_TIMEOUT;
+use crate::writer::DELIVERY_TIMEOUT;
 use crate::{StageReport, reports};
 
 /// Checks are this far apart for each partition that they ask, which limits their cost.
 const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(250);
 
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
-
-/// A longer wait is shown as a stall.
-const REPORTED_WAIT_MIN: Duration = Duration::from_secs(5);
+/// In place of [`TRANSACTION_TIMEOUT`] after the rows of an `INSERT`, whose transaction may stay open in the table until
+/// they are delivered.
+const TRANSACTION_TIMEOUT_AFTER_INSERT: Duration = Duration::from_millis(20);
 
 /// The [`LookupTables`] of this node, by the numbers of their pipelines.
 #[derive(Debug, Default)]
@@ -40,6 +42,8 @@ pub(crate) struct LookupTables {
     last_check: Mutex<Check>,
     /// What that task is waiting for.
     awaited: RefCell<String>,
+    /// When a stream's task has last read the transaction of an `INSERT`.
+    insert_read_at: Cell<Option<Instant>>,
 }
 
 #[derive(Debug, Default)]
@@ -63,6 +67,20 @@ impl Lookups {
     }
 }
 
+impl LookupTables {
+    pub(super) fn note_entries(&self, entries: &[Entry]) {
+        let is_inserted = |batch: &[u8]| BatchHeader::parse(batch).is_ok_and(|header| is_insert(header.producer_id));
+        if entries.iter().any(|entry| matches!(entry, Entry::Batch(batch) if is_inserted(batch))) {
+            self.insert_read_at.set(Some(Instant::now()));
+        }
+    }
+
+    fn transaction_timeout(&self) -> Duration {
+        let follows_insert = self.insert_read_at.get().is_some_and(|at| at.elapsed() < DELIVERY_TIMEOUT);
+        if follows_insert { TRANSACTION_TIMEOUT_AFTER_INSERT } else { TRANSACTION_TIMEOUT }
+    }
+}
+
 impl Task {
     /// Waits until the joins of this stage's rows have all that their tables' sources had at the call.
     pub(crate) async fn wait_for_lookup_tables(&self) {
@@ -81,12 +99,8 @@ impl Task {
                 }
             }
         };
-        tokio::pin!(catch_up);
-        while tokio::time::timeout(STALL_POLL_INTERVAL, &mut catch_up).await.is_err() {
-            let reason = (since.elapsed() > REPORTED_WAIT_MIN)
-                .then(|| format!("its lookup join waits for {}", tables.awaited.borrow()));
-            self.status_board.throttles.lock().insert(self.id(), (Instant::now(), reason));
-        }
+        let reason = || is_long(since).then(|| format!("its lookup join waits for {}", tables.awaited.borrow()));
+        self.show_wait(catch_up, reason).await;
     }
 
     /// Waits for each stage in turn. Returns `None` if the check must start again.
@@ -112,7 +126,7 @@ impl Task {
                 false => format!("pipeline {name}, which computes its table, to catch up"),
             };
             for (_, stage) in &stages {
-                self.wait_for_stage(entry, stage, known, &mut delivered).await?;
+                self.wait_for_stage(tables, entry, stage, known, &mut delivered).await?;
             }
         }
         Some(delivered)
@@ -120,6 +134,7 @@ impl Task {
 
     async fn wait_for_stage(
         &self,
+        tables: &LookupTables,
         entry: &CatalogEntry,
         stage: &StageTasks,
         known: &BTreeMap<OperatorId, i64>,
@@ -134,12 +149,13 @@ impl Task {
         let mut ends = BTreeMap::from_iter(try_join_all(stage.partitions.clone().map(end)).await.ok()?);
         delivered.extend(ends.clone());
         ends.retain(|task, end| known.get(task) != Some(end) && (*end > 0 || entry.awaits_start_of(stage)));
+        let started_at = Instant::now();
         while !ends.is_empty() {
             for StageReport { id, status, awaits_transaction, .. } in
                 reports::collect(&self.pipelines, Some(statement.number)).await.0
             {
                 // A commit is acknowledged before its markers are written, but another transaction can stay open.
-                let is_blocked = awaits_transaction && started_at.elapsed() > TRANSACTION_TIMEOUT;
+                let is_blocked = awaits_transaction && started_at.elapsed() > tables.transaction_timeout();
                 let end = if is_blocked { Some(&status.next_offset) } else { ends.get(&id) };
                 if end.is_some_and(|end| status.delivered_offset >= *end) && ends.remove(&id).is_some() && is_blocked {
                     delivered.remove(&id);
@@ -161,7 +177,7 @@ impl Task {
                 }
             }
             if !ends.is_empty() {
-                tokio::time::sleep((started_at.elapsed() / 8).clamp(POLL_INTERVAL_MIN, STALL_POLL_INTERVAL)).await;
+                tokio::time::sleep(poll_interval(started_at)).await;
             }
         }
         Some(())

@@ -4,6 +4,7 @@
 
 mod active;
 mod admission;
+mod boundaries;
 mod compacted;
 mod delivered;
 pub(crate) mod faults;
@@ -43,11 +44,13 @@ use leat_storage::log::ROLL_FRAME;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 
+use self::boundaries::Boundaries;
 use self::delivered::Deliveries;
 use self::memory::StateAccount;
 use self::remote::{STORE_BACKOFF, StoreWait};
 use self::savepoint::Alignment;
 use self::snapshots::Exports;
+pub(crate) use self::stall::poll_interval;
 use super::Pipelines;
 use super::output_channel::{LostResults, OutputChannel};
 use super::quarantine::Quarantine;
@@ -121,6 +124,7 @@ struct ActiveTask<'a> {
     writers_watermark: i64,
     writers_checked_at: Option<Instant>,
     alignment: Option<Alignment>,
+    boundaries: Option<Boundaries>,
     /// The number of the source's partitions that the next stages know of.
     announced_partitions: i32,
     /// The wall-clock time in the last tick that this leader committed.

@@ -4,16 +4,47 @@
 //! Above the broker's limit, only the stages that grow are stalled. The others may be the ones that
 //! free state, or that carry the watermark which does.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leat_metadata::record::ReasonCode;
 use leat_operators::stage::UPGRADE_REMEDY;
 
-use super::{ActiveTask, TaskExit};
+use super::{ActiveTask, Task, TaskExit};
 use crate::budget::StateLimit;
 
 /// How often a stalled task checks whether it may continue.
 pub(super) const STALL_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
+
+/// A longer wait for other tasks is shown as a stall.
+pub(super) const REPORTED_WAIT_MIN: Duration = Duration::from_secs(5);
+
+pub(super) fn is_long(since: Instant) -> bool {
+    since.elapsed() > REPORTED_WAIT_MIN
+}
+
+/// How soon a wait that has begun then polls the reports of other tasks again.
+pub(crate) fn poll_interval(started_at: Instant) -> Duration {
+    (started_at.elapsed() / 8).clamp(POLL_INTERVAL_MIN, STALL_POLL_INTERVAL)
+}
+
+impl Task {
+    /// Runs a wait for other tasks. It counts as a stall only while there is a reason.
+    pub(super) async fn show_wait<T>(&self, wait: impl Future<Output = T>, reason: impl Fn() -> Option<String>) -> T {
+        let (mut wait, mut is_slow) = (std::pin::pin!(wait), false);
+        loop {
+            let reason = reason();
+            if is_slow || reason.is_some() {
+                self.status_board.throttles.lock().insert(self.id(), (Instant::now(), reason));
+            }
+            match tokio::time::timeout(STALL_POLL_INTERVAL, &mut wait).await {
+                Ok(result) => return result,
+                Err(_) => is_slow = true,
+            }
+        }
+    }
+}
 
 /// Above the broker's limit, all stages together may grow by this part of it.
 const SLACK_DIVISOR: u64 = 16;

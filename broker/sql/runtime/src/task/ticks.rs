@@ -113,6 +113,8 @@ impl ActiveTask<'_> {
             () = changed.notified() => return Ok(()),
             Ok(()) = routes.changed() => return Ok(()),
             () = self.wait_for_delivery() => return Ok(()),
+            // Frequent requests must not keep a tick from being committed.
+            () = self.wait_for_boundary_request() => {}
             () = tokio::time::sleep(wait) => {}
         }
         if self.tick_delay() == Some(Duration::ZERO) {

@@ -20,7 +20,7 @@ use super::write_set::{EndOffsets, TopicWrites, WriteSet};
 use crate::{Pipelines, StageStatus, query, reports};
 
 /// How long a write waits for a pipeline, and how long none does after that was not enough.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(3);
 const LAGGING_BACKOFF: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(1);

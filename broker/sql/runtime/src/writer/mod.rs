@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinSet, LocalSet};
 
+pub(crate) use self::joins::DELIVERY_TIMEOUT;
 use self::joins::JoinOrder;
 use self::pool::{IDLE_TIMEOUT, Pool};
 pub use self::write_set::{WriteSet, fits_batch};

@@ -18,7 +18,7 @@ use leat_plan::graph::NodeKind;
 use leat_planner::compile::Action;
 use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::{AuthContext, authorize_statement};
-use leat_sql_runtime::{CatalogEntry, PipelineState, Pipelines, has_fault};
+use leat_sql_runtime::{CatalogEntry, PipelineState, Pipelines, boundary, has_fault};
 
 pub(super) use self::rescale::added_partitions;
 use super::pipeline_topics::{self, TopicOptions};
@@ -72,7 +72,8 @@ pub(super) async fn run(
     (old, plan): (&CatalogEntry, &PhysicalPlan),
     added_partitions: Option<PartitionsAdded>,
 ) -> Result<Option<Notice>, Failure> {
-    let plan = &plan.with_cuts(plan.has_cuts() || has_cuts(&old.statement));
+    let (image, plan) = (pipelines.server.image(), plan.with_cuts(plan.has_cuts() || has_cuts(&old.statement)));
+    let plan = &boundary::with_boundary_scans(&image, &pipelines.catalog(&image), &plan);
     check(pipelines, stored, old, plan).await?;
     let delay = boxed(replace(pipelines, caller, stored, (old, plan), added_partitions)).await?;
     if !old.statement.paused {
@@ -97,7 +98,7 @@ async fn replace(
     let _running = pipelines.migrations.read().await;
     let started_at = Instant::now();
     let replaced = boxed(async {
-        let start_savepoint = Some(savepoint::stop(server, caller, statement, &savepoint_name).await?);
+        let start_savepoint = Some(savepoint::stop(pipelines, caller, statement, &savepoint_name).await?);
         let record = StoredStatement { start_savepoint, ..stored.clone() }.pipeline_record(name, plan)?;
         let record = StatementStored { replaces: true, added_partitions, ..record };
         pipeline_topics::create_and_store(pipelines, caller, vec![(record, plan)], options).await

@@ -8,7 +8,7 @@ use leat_formats::Warnings;
 use leat_plan::ColumnOrigin;
 use leat_planner::compile::Pull;
 use leat_sql_runtime::Pipelines;
-use leat_sql_runtime::query::{KeyColumns, KeyRange, TableScan};
+use leat_sql_runtime::query::{KeyColumns, KeyRange, TableScan, view_cut};
 use leat_values::value::Value;
 
 pub(super) use self::lookup::Lookup;
@@ -39,7 +39,12 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
     let warnings = Warnings::default();
     let new_rows = |range: KeyRange| TableRows::new(pipelines, pull, range, &warnings);
     let first_rows = Box::new(new_rows(KeyRange { keys_max: first_keys(pull), ..all.clone() })?);
-    let (mut scan, format) = (TableScan::open(pipelines, topic).await?, RowFormat::Table(pull.encoder()));
+    let listed_ranges = listed_ranges(pipelines, pull, columns.as_ref());
+    // A lookup is too frequent to wait for the view's pipeline.
+    let is_lookup = all.is_lookup() || listed_ranges.is_some();
+    let (ends, notice) = if is_lookup { Default::default() } else { view_cut(pipelines, topic).await };
+    out.send_notices(Vec::from_iter(notice)).await?;
+    let (mut scan, format) = (TableScan::open(pipelines, topic, &ends).await?, RowFormat::Table(pull.encoder()));
     out.send(Event::Columns(format.columns())).await?;
     let results = Results::new(format, pull.limit, None, true, pull.fatal_rows);
     let mut worker = Worker::new(cx, first_rows, results);
@@ -48,7 +53,7 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
         out.send_notices(Vec::from_iter(notice.take_if(|_| scan.ends_at_open_transaction()))).await
     };
     'listed: {
-        let Some(ranges) = listed_ranges(pipelines, pull, columns.as_ref()) else { break 'listed };
+        let Some(ranges) = listed_ranges else { break 'listed };
         for (index, mut range) in ranges.into_iter().enumerate() {
             let (mut scan, mut pages) = (scan.fork(), 0);
             while let Some((partition, records, _reservation)) = scan.next_page(account, &mut range).await? {
@@ -85,7 +90,7 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
             return worker.finish().await;
         }
         *worker.stages() = new_rows(KeyRange { after: last, ..all.clone() })?;
-        scan = TableScan::open(pipelines, topic).await?;
+        scan = TableScan::open(pipelines, topic, &ends).await?;
     }
 }
 

@@ -97,6 +97,9 @@ impl Input {
     ) -> Result<Vec<Input>, ScriptError> {
         let image = cx.pipelines.server.image();
         let topic = require(&image, &source.topic)?;
+        if scan.is_bounded {
+            cursors.end_at_cut(topic).await;
+        }
         let opened = cursors.open(topic, &source.start, range, scan.is_bounded).await?;
         let catalog = cx.pipelines.catalog(&image);
         let declaration = catalog.find(&source.name).ok().map(|entry| entry.statement.compile_order);

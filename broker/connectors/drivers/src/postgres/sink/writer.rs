@@ -60,8 +60,14 @@ impl Writer<'_> {
             if let Some(changes) = changes {
                 self.client.simple_query(BEGIN).await?;
                 self.write(input, &mut checkpoint, &changes).await?;
+                drop(changes);
+                while input.is_within_cut() {
+                    if let Some(changes) = self.next(input).await? {
+                        self.write(input, &mut checkpoint, &changes).await?;
+                    }
+                }
                 self.client.simple_query("COMMIT").await?;
-                input.acknowledge(&changes);
+                input.acknowledge_all();
             } else if self.offsets.read(&mut self.client).await?.as_ref() != Some(&checkpoint) {
                 return Ok(());
             }
@@ -256,7 +262,7 @@ impl Writer<'_> {
             if let Some(changes) = self.next(input).await? {
                 self.write(input, checkpoint, &changes).await?;
                 // Safe before the commit: a replay that fails starts over.
-                input.acknowledge(&changes);
+                input.acknowledge_all();
             }
         }
         Ok(())

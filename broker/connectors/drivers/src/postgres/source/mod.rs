@@ -120,6 +120,10 @@ impl Source for PostgresSource {
         task::run(cx, tables, output).await
     }
 
+    fn is_at_boundary(&self, table: &Table, position: &[u8]) -> bool {
+        Position::parse(position).is_ok_and(|it| it.index_of(table).is_some() && it.is_at_boundary())
+    }
+
     async fn measure(&self, cx: Context<'_>, tables: &[Table], position: &[u8]) -> Result<()> {
         let position = Position::parse(position)?;
         let Some(table) = position.main_table(tables) else { return Ok(()) };

@@ -18,6 +18,9 @@ pub(super) struct Position {
     /// The tables that have a whole snapshot and every change since. Any other needs a snapshot.
     #[prost(message, repeated, tag = "5")]
     pub(super) tables: Vec<TablePosition>,
+    /// While the keys of a truncated table are deleted, the commit LSN of that transaction plus 1.
+    #[prost(uint64, tag = "6")]
+    pub(super) truncation_lsn: u64,
 }
 
 /// The last change in a table's topic. The LSN of a row would not do: it can repeat or decrease.
@@ -55,6 +58,11 @@ impl Position {
     /// The consistent point of the first snapshot that the stream has yet to reach.
     pub(super) fn next_snapshot_lsn(&self) -> Option<u64> {
         self.tables.iter().filter(|it| it.changes == 0 && it.commit_lsn > self.lsn).map(|it| it.commit_lsn).min()
+    }
+
+    /// No topic has a part of a transaction, or a snapshot that the stream has yet to reach.
+    pub(super) fn is_at_boundary(&self) -> bool {
+        self.written_lsn().max(self.truncation_lsn) <= self.lsn
     }
 
     /// The topics reflect no WAL from here on.

@@ -119,7 +119,7 @@ async fn begin(task: &mut Task<'_>, replication: &mut Client, server: Server, ca
     task.position.lsn = task.position.lsn.min(lsn);
     if is_first {
         let Server { system_id, timeline, .. } = server;
-        task.position = Position { system_id, timeline, publication_oid, lsn, tables: Vec::new() };
+        task.position = Position { system_id, timeline, publication_oid, lsn, ..Position::default() };
     }
     Ok(lsn)
 }

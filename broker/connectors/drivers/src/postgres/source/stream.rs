@@ -45,6 +45,8 @@ pub(super) struct Stream<'a, 't> {
     replication: Client,
     /// By the OID of their table.
     subscribers: BTreeMap<u32, Vec<Subscriber<'a>>>,
+    /// The indexes of their tables.
+    tables: Vec<usize>,
     buffers: Buffers,
     transaction: Option<Transaction>,
     /// The relation that the previous message has described.
@@ -84,6 +86,7 @@ impl<'a, 't> Stream<'a, 't> {
             committed_lsn: task.position.lsn,
             reconnect_lsn: task.position.next_snapshot_lsn(),
             task,
+            tables: subscribers.values().flatten().map(|it| it.table).collect(),
             subscribers,
             buffers: Buffers::default(),
             transaction: None,
@@ -122,6 +125,9 @@ impl<'a, 't> Stream<'a, 't> {
     }
 
     async fn step(&mut self) -> Result<()> {
+        if self.transaction.is_none() && !self.has_changes && self.task.position.is_at_boundary() {
+            self.task.output.mark_boundary(&self.tables)?;
+        }
         let (now, can_commit) = (Instant::now(), self.has_changes && self.transaction.is_none());
         if self.task.output.is_full() || (can_commit && now >= self.next_commit) {
             return self.commit().await;
@@ -199,7 +205,11 @@ impl<'a, 't> Stream<'a, 't> {
                 return Err(Exit::Resync(subscriber.table, reason.to_owned()));
             };
             decoder.writer.begin(transaction, false);
+            if matches!(change, Change::Truncate) {
+                self.task.position.truncation_lsn = transaction.commit_lsn + 1;
+            }
             decoder.write(self.task, subscriber.table, change, &mut self.buffers).await?;
+            self.task.position.truncation_lsn = 0;
             let written = &mut self.task.position.tables[subscriber.entry];
             (written.commit_lsn, written.changes) = subscriber.received;
             if let Some(partition) = partition {
@@ -217,7 +227,8 @@ impl<'a, 't> Stream<'a, 't> {
     async fn commit(&mut self) -> Result<()> {
         self.task.commit().await?;
         (self.committed_lsn, self.has_changes) = (self.task.position.lsn, false);
-        self.next_commit = Instant::now() + COMMIT_INTERVAL;
+        // After a part of a transaction, its end is committed at once, so that a backlog has boundaries too.
+        self.next_commit = Instant::now() + if self.transaction.is_none() { COMMIT_INTERVAL } else { Duration::ZERO };
         self.confirm().await
     }
 

@@ -11,6 +11,7 @@ use super::message::{Cut, Step, Task, put_list, read_list};
 use super::{Area, Queue};
 use crate::graph_stage::dataflow::Dataflow;
 use crate::graph_stage::receiver::{Fed, Receiver};
+use crate::operator::Flush;
 use crate::stage::StageError;
 
 /// What has come from one sender.
@@ -46,6 +47,8 @@ pub(in crate::graph_stage) struct Inbox {
     bytes: u64,
     /// The cut that is being applied and is not reported yet, or 0.
     current_cut: u64,
+    /// See [`Cut::is_partial`], for the last cut that was applied.
+    is_partial: bool,
     work: Work,
 }
 
@@ -66,6 +69,21 @@ impl Inbox {
 
     pub(in crate::graph_stage) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// The flush that ends a cut or a tick.
+    pub(in crate::graph_stage) fn last_flush(&self) -> Flush {
+        if self.is_partial { Flush::All } else { Flush::Cut }
+    }
+
+    /// Whether the sink keeps changes until a later cut.
+    pub(in crate::graph_stage) fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
+    /// Makes the next flush write those changes.
+    pub(in crate::graph_stage) fn end_partial(&mut self) {
+        self.is_partial = false;
     }
 
     /// The cut that the ending step belongs to, or 0.
@@ -106,11 +124,12 @@ impl Inbox {
             Work::Steps(cut, _) => {
                 cut.broadcasts.iter().try_for_each(|record| receiver.receive(record, dataflow, store))?;
                 receiver.end_input(dataflow);
+                self.is_partial = cut.is_partial;
                 self.current_cut = cut.number;
                 Work::Apply
             }
             Work::Apply => {
-                let fed = receiver.feed(dataflow, store)?;
+                let fed = receiver.feed(self.last_flush(), dataflow, store)?;
                 self.work = if fed == Fed::Nothing { Work::NextCut } else { Work::Apply };
                 return Ok(if fed == Fed::Nothing { Fed::StepEnd } else { fed });
             }
@@ -180,6 +199,7 @@ impl Inbox {
         self.cuts.encode(&mut state);
         put_uint(&mut state, self.bytes);
         put_int(&mut state, self.pending_offset.unwrap_or(-1));
+        state.push(self.is_partial.into());
         Area::Inbox.save(store, &state)
     }
 
@@ -191,6 +211,7 @@ impl Inbox {
             })?;
             (self.cuts, self.bytes) = (Queue::decode(reader)?, reader.uint()?);
             self.pending_offset = Some(reader.int()?).filter(|offset| *offset >= 0);
+            self.is_partial = reader.byte()? != 0;
             Ok(())
         })
     }

@@ -3,13 +3,16 @@
 //! ```text
 //!   19 end of step  step                                                      a task to its receivers
 //!   20 report       step | cut uint | count, partition uint ... | broadcasts   a task to the sequencer
+//!                   | position, from a source with boundaries
 //!   21 cut          number uint | count, step ... | broadcasts                 the sequencer to a receiver
+//!                   | 1 u8, if it is partial
+//!   position        offset int | is complete u8
 //!   step            sender's stage uint | its partition uint | number uint
 //!   broadcasts      count, a record of progress or a barrier as bytes ...
 //! ```
 
 use leat_plan::graph::StageId;
-use leat_rows::codec::{CorruptState, Reader, put_bytes, put_len, put_uint};
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_int, put_len, put_uint};
 
 use crate::graph_stage::message::index;
 
@@ -31,6 +34,15 @@ pub(super) struct Step {
     pub(super) number: u64,
 }
 
+/// How far a source task has read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Position {
+    /// The end of its current log entry.
+    pub(super) offset: i64,
+    /// It has sent the rows of all records before that, and has passed the pipeline's start entry.
+    pub(super) is_complete: bool,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Report {
     pub(super) step: Step,
@@ -40,6 +52,7 @@ pub(super) struct Report {
     pub(super) targets: Vec<i32>,
     /// The records for all partitions of a stage.
     pub(super) broadcasts: Vec<Vec<u8>>,
+    pub(super) position: Option<Position>,
 }
 
 /// The part of a cut for one receiver. Cuts are numbered from 1.
@@ -48,6 +61,8 @@ pub(super) struct Cut {
     pub(super) number: u64,
     pub(super) steps: Vec<Step>,
     pub(super) broadcasts: Vec<Vec<u8>>,
+    /// It ends between two boundaries of a source, so the sink keeps its changes.
+    pub(super) is_partial: bool,
 }
 
 pub(super) fn put_list<T>(out: &mut Vec<u8>, items: impl ExactSizeIterator<Item = T>, put: impl Fn(&mut Vec<u8>, T)) {
@@ -106,6 +121,17 @@ impl Task {
     }
 }
 
+impl Position {
+    pub(super) fn put(self, out: &mut Vec<u8>) {
+        put_int(out, self.offset);
+        out.push(self.is_complete.into());
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Position, CorruptState> {
+        Ok(Position { offset: reader.int()?, is_complete: reader.byte()? != 0 })
+    }
+}
+
 impl Step {
     fn put(self, out: &mut Vec<u8>) {
         self.sender.put(out);
@@ -134,13 +160,16 @@ impl Report {
         put_uint(&mut out, self.cut);
         put_list(&mut out, self.targets.iter(), put_partition);
         put_records(&mut out, &self.broadcasts);
+        self.position.into_iter().for_each(|position| position.put(&mut out));
         out
     }
 
     pub(super) fn decode(value: &[u8]) -> Result<Report, CorruptState> {
         let report = decode(value, REPORT, |reader| {
             let (step, cut) = (Step::read(reader)?, reader.uint()?);
-            Ok(Report { step, cut, targets: read_list(reader, read_partition)?, broadcasts: read_records(reader)? })
+            let (targets, broadcasts) = (read_list(reader, read_partition)?, read_records(reader)?);
+            let position = (!reader.is_empty()).then(|| Position::read(reader)).transpose()?;
+            Ok(Report { step, cut, targets, broadcasts, position })
         });
         report?.ok_or(CorruptState("a record is not for the sequencer"))
     }
@@ -152,12 +181,14 @@ impl Cut {
         put_uint(&mut out, self.number);
         put_list(&mut out, self.steps.iter(), |out, step| step.put(out));
         put_records(&mut out, &self.broadcasts);
+        out.extend(self.is_partial.then_some(1));
         out
     }
 
     pub(super) fn decode(value: &[u8]) -> Result<Option<Cut>, CorruptState> {
         decode(value, CUT, |reader| {
-            Ok(Cut { number: reader.uint()?, steps: read_list(reader, Step::read)?, broadcasts: read_records(reader)? })
+            let (number, steps, broadcasts) = (reader.uint()?, read_list(reader, Step::read)?, read_records(reader)?);
+            Ok(Cut { number, steps, broadcasts, is_partial: !reader.is_empty() && reader.byte()? != 0 })
         })
     }
 }
@@ -172,13 +203,19 @@ mod tests {
         assert_eq!(step.encode_end(), [19, 1, 2, 3]);
         assert_eq!(Step::decode_end(&[19, 1, 2, 3]), Ok(Some(step)));
 
-        let report = Report { step, cut: 4, targets: vec![5, 6], broadcasts: broadcasts.clone() };
+        let report = Report { step, cut: 4, targets: vec![5, 6], broadcasts: broadcasts.clone(), position: None };
         let golden = [20, 1, 2, 3, 4, 2, 5, 6, 1, 2, 17, 9];
-        assert_eq!((report.encode(), Report::decode(&golden)), (golden.to_vec(), Ok(report)));
+        assert_eq!((report.encode(), Report::decode(&golden)), (golden.to_vec(), Ok(report.clone())));
+        let report = Report { position: Some(Position { offset: 4, is_complete: true }), ..report };
+        let with_position = [&golden[..], &[8, 1]].concat();
+        assert_eq!((report.encode(), Report::decode(&with_position)), (with_position, Ok(report)));
         assert!((0..golden.len()).all(|len| Report::decode(&golden[..len]).is_err()));
 
-        let (cut, golden) = (Cut { number: 4, steps: vec![step], broadcasts }, [21, 4, 1, 1, 2, 3, 1, 2, 17, 9]);
-        assert_eq!((cut.encode(), Cut::decode(&golden)), (golden.to_vec(), Ok(Some(cut))));
+        let cut = Cut { number: 4, steps: vec![step], broadcasts, is_partial: false };
+        let golden = [21, 4, 1, 1, 2, 3, 1, 2, 17, 9];
+        assert_eq!((cut.encode(), Cut::decode(&golden)), (golden.to_vec(), Ok(Some(cut.clone()))));
+        let (cut, partial) = (Cut { is_partial: true, ..cut }, [&golden[..], &[1]].concat());
+        assert_eq!((cut.encode(), Cut::decode(&partial)), (partial, Ok(Some(cut))));
         assert!((1..golden.len()).all(|len| Cut::decode(&golden[..len]).is_err()));
     }
 }

@@ -19,6 +19,7 @@ use leat_state::{Group, Store};
 pub(super) use self::inbox::Inbox;
 pub(super) use self::outbox::Outbox;
 pub(super) use self::sequencer::Sequencer;
+pub use self::sequencer::{Boundary, BoundaryDemand};
 use super::receiver::WAITING_RECORDS;
 use crate::stage::StageError;
 
@@ -38,6 +39,8 @@ enum Area {
     Outstanding,
     /// The steps that follow a barrier.
     Held,
+    /// The steps of a source that follow its boundary.
+    Beyond,
 }
 
 /// A group of the store.

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use leat_plan::graph::Layout;
-use leat_rows::codec::put_uint;
+use leat_rows::codec::{put_int, put_uint};
 use leat_state::Store;
 
 use super::Area;
 use super::message::{
-    Report, Step, Task, put_list, put_partition, put_records, read_list, read_partition, read_records,
+    Position, Report, Step, Task, put_list, put_partition, put_records, read_list, read_partition, read_records,
 };
 use crate::graph_stage::StageConfig;
 use crate::graph_stage::exchange::emission;
@@ -22,6 +22,15 @@ pub(in crate::graph_stage) struct Outbox {
     /// Those of the current step.
     targets: BTreeSet<i32>,
     broadcasts: Vec<Vec<u8>>,
+    /// Only in a source with boundaries.
+    source: Option<SourcePosition>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct SourcePosition {
+    /// The end of the current log entry.
+    offset: i64,
+    reported: Position,
 }
 
 impl Outbox {
@@ -34,7 +43,23 @@ impl Outbox {
             last_step: Step { sender, number: 0 },
             targets: BTreeSet::new(),
             broadcasts: Vec::new(),
+            source: config.boundary_scans().contains(&config.stage).then(SourcePosition::default),
         })
+    }
+
+    /// Notes the end of the next log entry. Returns whether steps report it.
+    pub(in crate::graph_stage) fn set_offset(&mut self, offset: i64) -> bool {
+        self.source.as_mut().map(|source| source.offset = offset).is_some()
+    }
+
+    /// Whether the sequencer waits for a position that no further record may bring, as after a savepoint.
+    pub(in crate::graph_stage) fn owes_position(&self) -> bool {
+        self.source.is_some_and(|source| !source.reported.is_complete)
+    }
+
+    /// Makes the next step report the position again, which the sequencer may have lost.
+    pub(in crate::graph_stage) fn forget_position(&mut self) {
+        self.source.iter_mut().for_each(|source| source.reported = Position::default());
     }
 
     /// Adds the emissions from `first` on to the current step, and takes the broadcasts out of them.
@@ -46,14 +71,18 @@ impl Outbox {
     }
 
     /// Ends the current step. See [`Report::cut`]: the sequencer waits for those of a cut, even if they are empty.
-    pub(in crate::graph_stage) fn end_step(&mut self, cut: u64, out: &mut Vec<Emission>) {
-        if cut == 0 && self.targets.is_empty() && self.broadcasts.is_empty() {
+    /// See also [`Position::is_complete`].
+    pub(in crate::graph_stage) fn end_step(&mut self, cut: u64, is_complete: bool, out: &mut Vec<Emission>) {
+        let position = self.source.map(|source| Position { offset: source.offset, is_complete });
+        let has_moved = self.source.as_mut().zip(position);
+        let has_moved = has_moved.is_some_and(|(source, it)| std::mem::replace(&mut source.reported, it) != it);
+        if cut == 0 && self.targets.is_empty() && self.broadcasts.is_empty() && !has_moved {
             return;
         }
         self.last_step.number += 1;
         let (step, targets) = (self.last_step, Vec::from_iter(std::mem::take(&mut self.targets)));
         out.extend(targets.iter().map(|&partition| emission(partition, step.encode_end())));
-        let report = Report { step, cut, targets, broadcasts: std::mem::take(&mut self.broadcasts) };
+        let report = Report { step, cut, targets, broadcasts: std::mem::take(&mut self.broadcasts), position };
         out.push(emission(self.sequencer, report.encode()));
     }
 
@@ -62,6 +91,10 @@ impl Outbox {
         put_uint(&mut state, self.last_step.number);
         put_list(&mut state, self.targets.iter(), put_partition);
         put_records(&mut state, &self.broadcasts);
+        if let Some(source) = self.source {
+            put_int(&mut state, source.offset);
+            source.reported.put(&mut state);
+        }
         Area::Outbox.save(store, &state)
     }
 
@@ -69,6 +102,9 @@ impl Outbox {
         Area::Outbox.restore(store, |reader| {
             (self.last_step.number, self.targets) = (reader.uint()?, read_list(reader, read_partition)?);
             self.broadcasts = read_records(reader)?;
+            if let Some(source) = &mut self.source {
+                *source = SourcePosition { offset: reader.int()?, reported: Position::read(reader)? };
+            }
             Ok(())
         })
     }

@@ -81,6 +81,8 @@ pub(super) struct ScanInput {
     /// In a graph with cuts: whether only a full flush ends a step, and whether the current flush does.
     has_aggregates: bool,
     ends_step: bool,
+    /// Any entry can end at a boundary, so each ends a step.
+    has_boundaries: bool,
     savepoint: u64,
     work: Work,
     /// The offset of the record at which reading waits for [`ScanInput::set_visible_schemas`].
@@ -140,6 +142,7 @@ impl ScanInput {
             flushes_first: false,
             has_aggregates: defers.is_some(),
             ends_step: false,
+            has_boundaries: config.boundary_scans().contains(&config.stage),
             savepoint: 0,
             work: Work::Idle,
             awaiting_offset: None,
@@ -163,6 +166,11 @@ impl ScanInput {
 
     pub(super) fn is_loaded(&self) -> bool {
         self.is_loaded
+    }
+
+    /// Whether the start entry and all records that were pushed are read.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_loaded && !matches!(self.work, Work::Entry(..))
     }
 
     pub(super) fn awaits_upstream(&self) -> bool {
@@ -250,7 +258,7 @@ impl ScanInput {
         if header.is_control() {
             self.open_transactions.remove(&header.producer_id);
         } else if self.open_transactions.insert(header.producer_id) {
-            self.flushes_first = self.unflushed_rows > 0;
+            self.flushes_first = self.unflushed_rows > 0 && !self.has_boundaries;
         }
         self.flushes_first
     }
@@ -266,6 +274,11 @@ impl ScanInput {
     pub(super) fn push_initial_watermark(&mut self, watermark: i64) {
         self.is_loaded |= self.scan.source.unordered_history && watermark != MIN_TIMESTAMP;
         self.push_advance(watermark);
+    }
+
+    /// Ends a step after an entry without rows.
+    pub(super) fn push_step_end(&mut self) {
+        self.ends_step = true;
     }
 
     pub(super) fn push_start(&mut self) {
@@ -375,7 +388,7 @@ impl ScanInput {
     }
 
     fn end_entry(&mut self, dataflow: &mut Dataflow) {
-        if self.has_buffers {
+        if self.has_buffers && !self.has_boundaries {
             self.start_flush(Flush::Entry, dataflow);
         } else {
             self.flush(Flush::All, dataflow);

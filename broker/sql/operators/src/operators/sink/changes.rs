@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, Hasher};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
-use leat_rows::codec::CorruptState;
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_int};
 use leat_rows::{Batch, Meta, Row};
 
 use crate::operator::IDLE_BUFFER_BYTES_MAX;
@@ -164,6 +164,24 @@ impl ChangeBuffer {
     /// Whether an outcome must be written even if its key changes again.
     pub(super) fn is_kept_outcome(&self, outcome: &Outcome<'_>) -> bool {
         self.is_kept(outcome.last)
+    }
+
+    pub(super) fn save(&self, out: &mut Vec<u8>) {
+        for (row, meta) in self.rows.iter() {
+            [meta.weight, meta.time].into_iter().for_each(|number| put_int(out, number));
+            put_bytes(out, row.bytes());
+        }
+    }
+
+    /// Reads to the end.
+    pub(super) fn restore(&mut self, reader: &mut Reader<'_>) -> Result<(), CorruptState> {
+        let mut saved = Batch::new(self.rows.arity());
+        while !reader.is_empty() {
+            let meta = Meta::new(reader.int()?, reader.int()?);
+            saved.push_encoded(reader.bytes()?)?;
+            saved.finish_row(meta)?;
+        }
+        saved.iter().try_for_each(|(row, meta)| self.push(row, meta))
     }
 
     pub(super) fn clear(&mut self) {

@@ -15,6 +15,7 @@ use leat_protocol::Str;
 use leat_protocol::records::Header;
 use leat_rows::codec::{CorruptState, Reader, tag};
 use leat_rows::{Batch, Meta, Row};
+use leat_state::Store;
 
 use self::changes::{ChangeBuffer, NetRows};
 use self::columns_header::ColumnsHeader;
@@ -170,17 +171,41 @@ impl Operator for SinkOperator {
     }
 
     fn on_flush(&mut self, flush: Flush, cx: &mut Context<'_>) -> StepResult {
-        if matches!(self.overflow, Overflow::Cut(_)) && flush != Flush::Cut {
+        let is_written = matches!(self.overflow, Overflow::Deletions(_)) || flush == Flush::Cut;
+        if is_written {
+            self.emit_changes(true, cx)?;
+        }
+        self.records.columns_header.iter_mut().for_each(ColumnsHeader::reset);
+        if !is_written {
             return Ok(Step::Done);
         }
-        self.emit_changes(true, cx)?;
-        self.records.columns_header.iter_mut().for_each(ColumnsHeader::reset);
         let stored = match &mut self.overflow {
             Overflow::Deletions(deletions) => deletions.take(cx.state)?,
             Overflow::Cut(changes) => changes.take(cx.state)?,
         };
         stored.iter().try_for_each(|(row, meta)| self.records.emit_change(row, meta, cx))?;
         Ok(if stored.is_empty() { Step::Done } else { Step::Yield })
+    }
+
+    /// Only the changes of partial cuts remain after a flush.
+    fn save(&mut self, _state: &mut Store, out: &mut Vec<u8>) -> Result<(), StageError> {
+        if let (Some(changes), Overflow::Cut(stored)) = (&self.changes, &self.overflow)
+            && (changes.bytes() > 0 || stored.is_used())
+        {
+            out.push(stored.is_used().into());
+            changes.save(out);
+        }
+        Ok(())
+    }
+
+    fn restore(&mut self, reader: &mut Reader<'_>) -> Result<(), StageError> {
+        if let (Some(changes), Overflow::Cut(stored)) = (&mut self.changes, &mut self.overflow)
+            && !reader.is_empty()
+        {
+            stored.set_used(reader.byte()? != 0);
+            changes.restore(reader)?;
+        }
+        Ok(())
     }
 
     fn memory_bytes(&self) -> usize {

@@ -1,5 +1,5 @@
 //! The net changes of a cut that does not fit in the change buffer. They wait in the store, since a key may
-//! change again before the cut ends. No snapshot has these entries, since it follows a cut.
+//! change again before the cut ends. No savepoint has these entries.
 
 use leat_rows::codec::{CorruptState, Reader, put_bytes, put_int};
 use leat_rows::{Batch, Meta, Row};
@@ -40,6 +40,11 @@ impl NetChanges {
 
     pub(super) fn is_used(&self) -> bool {
         self.is_used
+    }
+
+    /// After a restore.
+    pub(super) fn set_used(&mut self, is_used: bool) {
+        self.is_used = is_used;
     }
 
     /// Adds later changes to those of a row's key.

@@ -16,6 +16,10 @@ const MESSAGE_CHARS_MAX: usize = 2_000;
 /// A driver that connects, moves no row, and fails again within this time has not recovered.
 const RECOVERY_TIME: Duration = Duration::from_secs(3);
 
+/// A source with more unread input is behind.
+const BACKLOG_BYTES: u64 = 16 << 20;
+const BACKLOG_RECORDS: u64 = 10_000;
+
 /// What a task reports about one of its tables.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TableReport {
@@ -163,6 +167,18 @@ impl TaskStatus {
 
     pub fn is_snapshotting(&self) -> bool {
         self.0.lock().tables.values().any(|table| table.report.is_snapshotting)
+    }
+
+    /// Whether a source may owe records of a table: it does not run, takes a snapshot, or has a backlog.
+    pub fn is_behind(&self, table: Uuid) -> bool {
+        let progress = self.0.lock();
+        let is_current = |TableProgress { report, blocker, .. }: &TableProgress| {
+            let has_backlog = report.lag_bytes > Some(BACKLOG_BYTES) || report.lag_records > Some(BACKLOG_RECORDS);
+            report.is_running && !report.is_paused && report.error.is_none() && blocker.is_none() && !has_backlog
+        };
+        // The tables of a task wait for each other's snapshots.
+        progress.tables.values().any(|it| it.report.is_snapshotting && !it.report.is_paused)
+            || !progress.tables.get(&table).is_some_and(is_current)
     }
 
     /// A message without secrets and control characters, and of bounded length.

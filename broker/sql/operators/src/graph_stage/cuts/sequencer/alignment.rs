@@ -11,7 +11,7 @@ use crate::graph_stage::cuts::{Area, Queue};
 use crate::graph_stage::message::{self, Body};
 use crate::stage::StageError;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Alignment {
     /// The source stages are the first ones.
     source_count: usize,
@@ -27,7 +27,7 @@ pub(super) struct Alignment {
 }
 
 /// The savepoint of a report that is a barrier, and the number of partitions of its stage.
-fn barrier_of(report: &Report) -> Option<(u64, usize)> {
+pub(super) fn barrier_of(report: &Report) -> Option<(u64, usize)> {
     match message::decode(report.broadcasts.first()?) {
         Ok((_, Body::Barrier { savepoint, senders })) => Some((savepoint, senders)),
         _ => None,
@@ -36,13 +36,17 @@ fn barrier_of(report: &Report) -> Option<(u64, usize)> {
 
 impl Alignment {
     pub(super) fn new(source_count: usize) -> Alignment {
-        let (barriers, held) = (BTreeMap::new(), Queue::default());
-        Alignment { source_count, savepoint: 0, barriers, held, released: 0, has_ended: false }
+        Alignment { source_count, ..Alignment::default() }
     }
 
     /// The savepoint whose remaining barriers are awaited.
     pub(super) fn savepoint(&self) -> Option<u64> {
         (!self.barriers.is_empty()).then_some(self.savepoint)
+    }
+
+    /// Whether it holds no report.
+    pub(super) fn is_empty(&self) -> bool {
+        self.barriers.is_empty() && self.held.len() == 0
     }
 
     pub(super) fn abort(&mut self, savepoint: u64) {

@@ -3,20 +3,25 @@
 //!
 //! A stage is sent a cut once the stages before it have reported their results of it. Only the partitions
 //! with rows or progress get it. Any number of cuts can be on their way through the stages.
+//!
+//! A cut that ends between two boundaries of a source is *partial*: it is applied, but the sink keeps its changes.
 
 mod alignment;
+mod boundaries;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use leat_plan::graph::{Layout, NodeKind, StageId};
 use leat_protocol::records::RecordIter;
-use leat_rows::codec::{CorruptState, Reader, put_uint};
+use leat_rows::codec::{CorruptState, Reader, put_int, put_uint};
 use leat_state::{Entries, Store};
 
 use self::alignment::Alignment;
+use self::boundaries::Boundaries;
+pub use self::boundaries::{Boundary, BoundaryDemand};
 use super::Area;
-use super::message::{Cut, Report, Step, Task, put_list, read_list};
+use super::message::{Cut, Report, Step, Task, put_list, put_partition, read_list, read_partition};
 use crate::graph_stage::StageConfig;
 use crate::graph_stage::exchange::emission;
 use crate::graph_stage::message::{self, Body};
@@ -43,7 +48,7 @@ struct Stage {
     next_cut: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::graph_stage) struct Sequencer {
     stages: Vec<Stage>,
     /// The cut that takes new steps, and how many it has.
@@ -57,7 +62,18 @@ pub(in crate::graph_stage) struct Sequencer {
     alignment: Alignment,
     /// The savepoints whose barriers have not been sent to all stages, each with its cut.
     savepoints: VecDeque<(u64, u64)>,
+    boundaries: Option<Boundaries>,
+    /// Steps have gone into cuts since the last one that ended at a boundary.
+    has_unwritten: bool,
+    /// The offset of the first report whose step is in no such cut.
+    pending_offset: Option<i64>,
+    /// The partial cuts that the last stage has not been sent, and its partitions whose last cut was partial.
+    partial_cuts: VecDeque<Range<u64>>,
+    keeping_partitions: BTreeSet<i32>,
     entry: Option<RecordIter>,
+    /// Within an entry: the sources may have reached their boundary, and a tick has arrived.
+    has_advanced: bool,
+    has_tick: bool,
 }
 
 /// The key of an entry that belongs to a cut.
@@ -101,7 +117,8 @@ impl Sequencer {
             applied: BTreeMap::new(),
             alignment: Alignment::new(source_count),
             savepoints: VecDeque::new(),
-            entry: None,
+            boundaries: Some(config.boundary_scans().to_vec()).filter(|it| !it.is_empty()).map(Boundaries::new),
+            ..Sequencer::default()
         }
     }
 
@@ -111,11 +128,46 @@ impl Sequencer {
 
     /// Whether a tick would end a cut.
     pub(in crate::graph_stage) fn has_open_cut(&self) -> bool {
-        self.open_steps > 0
+        self.open_steps > 0 || (self.has_unwritten && self.is_whole())
     }
 
-    pub(in crate::graph_stage) fn end_cut(&mut self) {
-        (self.open_cut, self.open_steps) = (self.open_cut + u64::from(self.has_open_cut()), 0);
+    pub(in crate::graph_stage) fn push_tick(&mut self) {
+        self.has_tick = true;
+    }
+
+    pub(in crate::graph_stage) fn push_boundary(&mut self, boundary: &Boundary) {
+        self.has_advanced = self.boundaries.as_mut().is_some_and(|boundaries| boundaries.replace(boundary));
+    }
+
+    pub(in crate::graph_stage) fn boundary_demand(&self) -> Option<BoundaryDemand> {
+        self.boundaries.as_ref()?.demand()
+    }
+
+    pub(in crate::graph_stage) fn pending_offset(&self) -> Option<i64> {
+        self.pending_offset
+    }
+
+    /// Whether the open cut ends at the boundaries of its sources.
+    fn is_whole(&self) -> bool {
+        self.boundaries.as_ref().is_none_or(|boundaries| boundaries.is_whole() && self.alignment.is_empty())
+    }
+
+    fn start_next_cut(&mut self) {
+        (self.open_cut, self.open_steps) = (self.open_cut + 1, 0);
+    }
+
+    fn end_cut(&mut self, store: &mut Store) -> Result<(), StageError> {
+        if !self.is_whole() {
+            match self.partial_cuts.back_mut().filter(|cuts| cuts.end == self.open_cut) {
+                Some(cuts) => cuts.end += 1,
+                None => self.partial_cuts.push_back(self.open_cut..self.open_cut + 1),
+            }
+            self.has_unwritten = true;
+        } else if let Some(boundaries) = &self.boundaries {
+            (self.has_unwritten, self.pending_offset) = (false, boundaries.first_waiting_offset(store)?);
+        }
+        self.start_next_cut();
+        Ok(())
     }
 
     pub(in crate::graph_stage) fn aligning_savepoint(&self) -> Option<u64> {
@@ -133,13 +185,24 @@ impl Sequencer {
         out: &mut Vec<Emission>,
     ) -> Result<Fed, StageError> {
         if let Some(report) = self.alignment.next_released(store)? {
-            self.receive(&report, store)?;
+            self.admit(Report::decode(&report)?, store)?;
+        } else if let Some(boundaries) = &mut self.boundaries
+            && let Some(report) = boundaries.next_admitted(store)?
+        {
+            (self.has_advanced, self.has_unwritten) = (true, true);
+            self.admit(report, store)?;
         } else if let Some(mut records) = self.entry.take() {
             if let Some(record) = records.next_ref() {
                 let record = record.map_err(|_| CorruptState("an exchanged record is invalid"))?;
-                self.receive(record.value.unwrap_or_default(), store)?;
+                self.receive(record.offset, record.value.unwrap_or_default(), store)?;
                 self.entry = Some(records);
             }
+        } else if self.has_tick || self.has_advanced {
+            // Boundaries are as far apart as ticks, so a cut that has reached one need not wait.
+            if (self.has_tick || self.is_whole()) && self.has_open_cut() {
+                self.end_cut(store)?;
+            }
+            (self.has_tick, self.has_advanced) = (false, false);
         } else if let Some(&(savepoint, cut)) = self.savepoints.front()
             && self.stages.iter().all(|stage| stage.next_cut > cut)
         {
@@ -153,16 +216,30 @@ impl Sequencer {
         Ok(Fed::Events)
     }
 
-    fn receive(&mut self, value: &[u8], store: &mut Store) -> Result<(), StageError> {
+    fn receive(&mut self, offset: i64, value: &[u8], store: &mut Store) -> Result<(), StageError> {
         let report = Report::decode(value)?;
+        let is_source = self.stages.iter().all(|stage| stage.id != report.step.sender.stage);
+        let Some(boundaries) = self.boundaries.as_mut().filter(|_| is_source) else { return self.admit(report, store) };
+        self.pending_offset.get_or_insert(offset);
+        if report.position.is_some() {
+            return boundaries.push(offset, &report, store);
+        }
+        self.has_unwritten = true;
+        self.admit(report, store)
+    }
+
+    fn admit(&mut self, report: Report, store: &mut Store) -> Result<(), StageError> {
         if report.cut != 0 {
             self.applied.insert(report.step.sender, report.cut);
         }
         let (reports, savepoint) = self.alignment.admit(report, store)?;
         reports.iter().try_for_each(|report| self.add(report, store))?;
-        self.savepoints.extend(savepoint.map(|savepoint| (savepoint, self.open_cut)));
-        if savepoint.is_some() || self.open_steps >= self.steps_max {
-            self.end_cut();
+        if let Some(savepoint) = savepoint {
+            // It is never partial, since a savepoint has no changes that a sink keeps.
+            self.savepoints.push_back((savepoint, self.open_cut));
+            self.start_next_cut();
+        } else if self.open_steps >= self.steps_max {
+            self.end_cut(store)?;
         }
         Ok(())
     }
@@ -246,11 +323,17 @@ impl Sequencer {
                 break;
             }
         }
-        let mut cut = Cut { number, steps: Vec::new(), broadcasts: broadcasts.into_values().collect() };
+        let is_partial = !stage.reports && self.partial_cuts.front().is_some_and(|cuts| cuts.contains(&number));
+        if is_partial && self.partial_cuts.front().is_some_and(|cuts| cuts.end == number + 1) {
+            self.partial_cuts.pop_front();
+        }
+        let mut cut = Cut { number, steps: Vec::new(), broadcasts: broadcasts.into_values().collect(), is_partial };
         for (partition, index) in stage.partitions.clone().zip(0..) {
             cut.steps = steps.remove(&partition).unwrap_or_default();
-            if !cut.steps.is_empty() || !cut.broadcasts.is_empty() {
+            let must_write = !is_partial && self.keeping_partitions.remove(&partition);
+            if must_write || !cut.steps.is_empty() || !cut.broadcasts.is_empty() {
                 out.push(emission(partition, cut.encode()));
+                self.keeping_partitions.extend(is_partial.then_some(partition));
                 if stage.reports {
                     store.put(Area::Outstanding.of(stage.id as u64).group(), &key(number, index), &[])?;
                 }
@@ -273,6 +356,15 @@ impl Sequencer {
             put_uint(out, cut);
         });
         self.alignment.save(&mut state);
+        if let Some(boundaries) = &self.boundaries {
+            boundaries.save(&mut state);
+            state.push(self.has_unwritten.into());
+            put_int(&mut state, self.pending_offset.unwrap_or(-1));
+            put_list(&mut state, self.partial_cuts.iter(), |out, cuts| {
+                [cuts.start, cuts.end].into_iter().for_each(|cut| put_uint(out, cut));
+            });
+            put_list(&mut state, self.keeping_partitions.iter(), put_partition);
+        }
         Area::Sequencer.save(store, &state)
     }
 
@@ -284,7 +376,15 @@ impl Sequencer {
             }
             self.applied = read_list(reader, |reader| Ok((Task::read(reader)?, reader.uint()?)))?;
             self.savepoints = read_list(reader, |reader| Ok((reader.uint()?, reader.uint()?)))?;
-            self.alignment.restore(reader)
+            self.alignment.restore(reader)?;
+            if let Some(boundaries) = &mut self.boundaries {
+                boundaries.restore(reader)?;
+                self.has_unwritten = reader.byte()? != 0;
+                self.pending_offset = Some(reader.int()?).filter(|offset| *offset >= 0);
+                self.partial_cuts = read_list(reader, |reader| Ok(reader.uint()?..reader.uint()?))?;
+                self.keeping_partitions = read_list(reader, read_partition)?;
+            }
+            Ok(())
         })
     }
 }
@@ -313,14 +413,13 @@ mod tests {
             report_count: 0,
             applied: BTreeMap::new(),
             alignment: Alignment::new(1),
-            savepoints: VecDeque::new(),
-            entry: None,
+            ..Sequencer::default()
         };
         let (mut store, mut out) = (Store::new(Backend::in_memory(1 << 20)), Vec::new());
         let step = |stage, number| Step { sender: Task { stage, partition: 0 }, number };
         // A source's step, then a tick of its receiver, and then that receiver's report of the first cut.
         for (step, cut, targets) in [(step(0, 1), 0, vec![0]), (step(1, 1), 0, vec![1]), (step(1, 2), 1, Vec::new())] {
-            sequencer.receive(&Report { step, cut, targets, broadcasts: Vec::new() }.encode(), &mut store).unwrap();
+            sequencer.admit(Report { step, cut, targets, broadcasts: Vec::new(), position: None }, &mut store).unwrap();
             while sequencer.feed(&mut store, &mut out).unwrap() != Fed::Nothing {}
         }
         let cuts = Vec::from_iter(out.iter().map(|it| Cut::decode(it.value.as_ref().unwrap()).unwrap().unwrap()));

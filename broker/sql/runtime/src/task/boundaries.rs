@@ -1,0 +1,258 @@
+//! What a sequencer's leader does for [boundaries](crate::boundary): it gives those of its output, and gets
+//! those of its sources.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use futures_util::future::{join_all, try_join_all};
+use leat_metadata::Image;
+use leat_operators::stage::Target;
+use leat_operators::{Boundary, BoundaryDemand};
+use leat_pipeline::operator::Control;
+use leat_plan::Stage;
+use leat_protocol::Uuid;
+use leat_storage::GroupId;
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, sleep_until, timeout};
+
+use super::stall::{is_long, poll_interval};
+use super::{ActiveTask, Task};
+use crate::boundary::{self, Ends, Gate, NoBoundary, Writer};
+
+/// The boundaries of sources are this far apart, or as far as their partitions demand.
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
+const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(250);
+
+/// The timeout doubles with each failure. A writer that is behind takes no new input while it is waited for.
+const TIMEOUT_MIN: Duration = Duration::from_secs(2);
+const TIMEOUT_MAX: Duration = Duration::from_secs(16);
+
+/// How often a boundary that the sources do not reach is compared with their logs, which a rollback can shorten.
+const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+
+/// After this long, a wait for the last stage ends at any stage that has stopped, since that may owe it rows.
+const STOPPED_SENDER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The topics of the scans that have one writer.
+type Sources = BTreeMap<usize, Uuid>;
+
+#[derive(Debug)]
+pub(super) struct Boundaries {
+    gate: Gate,
+    /// An earlier leader may have sent the cuts of the entries up to this one.
+    inherited_index: u64,
+    /// For each partition of the last stage, a sequence number before which it has written the results of all cuts.
+    written: BTreeMap<Target, u32>,
+    demands: watch::Sender<Option<BoundaryDemand>>,
+    follower: JoinHandle<()>,
+}
+
+impl Drop for Boundaries {
+    fn drop(&mut self) {
+        self.follower.abort();
+    }
+}
+
+impl Boundaries {
+    /// `None` unless the task is a sequencer with boundaries.
+    pub(super) fn new(task: &Task) -> Option<Boundaries> {
+        let (pipeline, partition) = (&task.role.pipeline, &task.partition);
+        pipeline.plan.graph().filter(|graph| task.role.is_sequencer() && graph.has_boundaries())?;
+        let (demands, receiver) = watch::channel(None);
+        Some(Boundaries {
+            gate: task.pipelines.gates.register([pipeline.topics.output], partition.group, partition.leader_epoch()),
+            inherited_index: partition.applied(),
+            written: BTreeMap::new(),
+            demands,
+            follower: tokio::task::spawn_local(task.clone().follow_boundaries(receiver)),
+        })
+    }
+}
+
+impl ActiveTask<'_> {
+    /// Between two entries: passes on what the sequencer needs, and serves the requests for a boundary of its output.
+    pub(super) async fn exchange_boundaries(&mut self) {
+        let Some(Boundaries { gate, inherited_index, written, demands, .. }) = &mut self.boundaries else { return };
+        let demand = self.operator.boundary_demand();
+        demands.send_if_modified(|current| std::mem::replace(current, demand.clone()) != demand);
+        if !gate.has_requests() || self.operator.next_index() <= *inherited_index {
+            return;
+        }
+        // No further cut is sent meanwhile, so the output ends with a whole one once the last stage has caught up.
+        let (task, (_, sinks)) = (self.task, self.task.role.pipeline.sink_partitions());
+        let unwritten = Vec::from_iter(sinks.filter_map(|partition| {
+            let (target, channel) = self.channels.get_key_value(&Target::Merge(partition))?;
+            (written.get(target) != Some(&channel.end_sequence())).then_some((partition, channel))
+        }));
+        let catch_up = async {
+            join_all(unwritten.iter().map(|(_, channel)| channel.wait_until_acked(channel.end_sequence()))).await;
+            task.wait_for_results(&Vec::from_iter(unwritten.iter().map(|(partition, _)| *partition))).await
+        };
+        let is_written = tokio::select! {
+            biased;
+            is_written = task.show_wait(catch_up, || None) => is_written,
+            () = gate.wait_for_requests(false) => return,
+        };
+        if is_written {
+            written.extend(unwritten.iter().map(|(partition, it)| (Target::Merge(*partition), it.end_sequence())));
+        }
+        gate.serve(task.role.pipeline.topics.output, !is_written).await;
+    }
+
+    /// Waits until a boundary of the output is requested.
+    pub(super) async fn wait_for_boundary_request(&self) {
+        match &self.boundaries {
+            Some(boundaries) => boundaries.gate.wait_for_requests(true).await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+impl Task {
+    /// Waits until some partitions of the internal topic have delivered the results of all their records. Returns false
+    /// if a stage has stopped before that.
+    async fn wait_for_results(&self, partitions: &[i32]) -> bool {
+        let (started_at, topic_id, id) = (Instant::now(), self.partition.group.topic_id, self.id());
+        let end = async |&partition: &i32| {
+            let end = self.server.read_index_with_retry(GroupId { topic_id, partition }, Instant::now()).await;
+            end.map(|end| (partition, end))
+        };
+        let mut ends = loop {
+            match try_join_all(partitions.iter().map(end)).await {
+                Ok(ends) => break BTreeMap::from_iter(ends),
+                Err(_) => sleep(RETRY_BACKOFF).await,
+            }
+        };
+        while !ends.is_empty() {
+            for report in crate::reports::collect(&self.pipelines, Some(id.pipeline)).await.0 {
+                let end = ends.get(&report.id.partition).filter(|_| report.id.stage == Stage::Merge).copied();
+                if end.is_some_and(|end| report.status.delivered_offset >= end) {
+                    ends.remove(&report.id.partition);
+                } else if report.status.stop_reason.is_some()
+                    && (end.is_some() || started_at.elapsed() > STOPPED_SENDER_TIMEOUT)
+                {
+                    return false;
+                }
+            }
+            if !ends.is_empty() {
+                sleep(poll_interval(started_at)).await;
+            }
+        }
+        true
+    }
+
+    /// Commits a boundary whenever the sequencer needs one. A writer that gives none delays no other.
+    async fn follow_boundaries(self, demands: watch::Receiver<Option<BoundaryDemand>>) {
+        loop {
+            let (groups, turn) = (self.sources_by_writer(&self.server.image()), Mutex::new(()));
+            tokio::select! {
+                _ = join_all(groups.iter().map(|sources| self.follow_writer(sources, demands.clone(), &turn))) => return,
+                changed = self.wait_for_image(|image| self.sources_by_writer(image) != groups) => if changed.is_err() {
+                    return;
+                },
+            }
+        }
+    }
+
+    fn sources_by_writer(&self, image: &Image) -> BTreeSet<Sources> {
+        let (catalog, pipeline) = (self.pipelines.catalog(&self.server.image()), &self.role.pipeline);
+        let mut by_writer = BTreeMap::<Uuid, Sources>::new();
+        for &scan in pipeline.plan.graph().iter().flat_map(|graph| &graph.boundary_scans) {
+            let Some(topic) = pipeline.topics.inputs().nth(scan) else { continue };
+            let key = Writer::of(image, &catalog, topic).map_or(topic, |writer| writer.key);
+            by_writer.entry(key).or_default().insert(scan, topic);
+        }
+        by_writer.into_values().collect()
+    }
+
+    async fn follow_writer(
+        &self,
+        sources: &Sources,
+        mut demands: watch::Receiver<Option<BoundaryDemand>>,
+        turn: &Mutex<()>,
+    ) {
+        let is_needed =
+            |it: &Option<BoundaryDemand>| it.iter().flat_map(|it| &it.scans).any(|it| sources.contains_key(it));
+        let is_reached = |it: &Option<BoundaryDemand>| it.as_ref().is_none_or(|it| it.is_reached);
+        let (mut limit, mut failure) = (TIMEOUT_MIN, None::<(Instant, String)>);
+        while demands.wait_for(is_needed).await.is_ok() {
+            drop(timeout(ROLLBACK_CHECK_INTERVAL, demands.wait_for(is_reached)).await);
+            let Some(demand) = demands.borrow().clone() else { continue };
+            let started_at = Instant::now();
+            let shown = || failure.as_ref().filter(|(since, _)| is_long(*since)).map(|(_, reason)| reason.clone());
+            let mut ends = match self.show_wait(self.find_ends(sources, &demand.current, limit), shown).await {
+                Ok(ends) => ends,
+                Err(reason) => {
+                    limit = TIMEOUT_MAX.min(limit * 2);
+                    failure = Some((failure.map_or(started_at, |(since, _)| since), reason));
+                    sleep(RETRY_BACKOFF).await;
+                    continue;
+                }
+            };
+            (limit, failure) = (TIMEOUT_MIN, None);
+            let partitions: usize = ends.values().map(Vec::len).sum();
+            ends.retain(|scan, ends| demand.current.ends.get(scan) != Some(ends));
+            let is_rolled_back = ends.iter().any(|(scan, ends)| {
+                demand.current.ends.get(scan).is_some_and(|old| ends.iter().zip(old).any(|(end, old)| end < old))
+            });
+            if is_rolled_back || (demand.is_reached && !ends.is_empty()) {
+                let _turn = turn.lock().await;
+                // Another writer's boundary may have been committed meanwhile.
+                let latest = demands.wait_for(|it| is_rolled_back || is_reached(it));
+                let latest = timeout(ROLLBACK_CHECK_INTERVAL, latest).await.ok().and_then(Result::ok);
+                if let Some(number) = latest.and_then(|it| Some(it.as_ref()?.current.number)) {
+                    let entry = Control::Boundary { pipeline: self.id().pipeline, boundary: Boundary { number, ends } };
+                    if self.commit(&entry).await.is_ok() {
+                        drop(demands.wait_for(|it| it.as_ref().is_none_or(|it| it.current.number != number)).await);
+                    }
+                }
+            }
+            let interval = INTERVAL_MIN.max(INTERVAL_PER_PARTITION.saturating_mul(partitions as u32));
+            sleep_until((started_at + interval).into()).await;
+        }
+    }
+
+    /// A boundary of one writer's sources, or what it waits for.
+    async fn find_ends(
+        &self,
+        sources: &Sources,
+        current: &Boundary,
+        limit: Duration,
+    ) -> Result<BTreeMap<usize, Ends>, String> {
+        let topics = Vec::from_iter(sources.values().copied());
+        let is_first = sources.keys().any(|scan| !current.ends.contains_key(scan));
+        let ends = match boundary::find(&self.pipelines, &topics, limit).await {
+            Ok(ends) => Ok(ends),
+            Err(NoBoundary::NoWriter) => self.current_ends(&topics).await,
+            // Nothing tells whether it has halted within a cut, and a new pipeline would show nothing until it resumes.
+            Err(NoBoundary::Halted(writer))
+                if is_first && writer.is_pipeline() && (topics.len() == 1 || !writer.is_connection()) =>
+            {
+                self.current_ends(&topics).await
+            }
+            Err(NoBoundary::Halted(Writer { name, .. })) => Err(format!(
+                "it waits for {name}, which does not run and may have written a part of a cut, a transaction or a \
+                 snapshot: resume it"
+            )),
+            Err(NoBoundary::Timeout(Writer { name, .. })) => {
+                Err(format!("it waits for {name} to complete a cut, a transaction or a snapshot"))
+            }
+        };
+        Ok(sources.keys().copied().zip(ends?).collect())
+    }
+
+    async fn current_ends(&self, topics: &[Uuid]) -> Result<Vec<Ends>, String> {
+        let (image, deadline) = (self.server.image(), Instant::now() + TIMEOUT_MIN);
+        let ends = topics.iter().map(|&topic_id| {
+            let partitions = 0..image.topic_by_id(topic_id).map_or(0, |topic| topic.partition_count());
+            try_join_all(
+                partitions
+                    .map(|partition| self.server.read_index_with_retry(GroupId { topic_id, partition }, deadline)),
+            )
+        });
+        try_join_all(ends).await.map_err(|error| format!("a partition of its source is unavailable: {error}"))
+    }
+}
