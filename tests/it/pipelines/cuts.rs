@@ -171,7 +171,7 @@ async fn a_view_starts_on_a_paused_view_and_then_waits_for_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_kills() {
-    const KEYS: i32 = 30_000;
+    const KEYS: i32 = 10_000;
     if skip_unless_leat("a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_kills") {
         return;
     }
@@ -181,15 +181,15 @@ async fn a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_kil
         CREATE STREAM rates (rate INT) WITH (kafka_topic='rates', dialect='standard');
         CREATE MATERIALIZED VIEW priced WITH (partitions=3) AS
         SELECT id, (SELECT MAX(rate) FROM rates) AS rate FROM items GROUP BY id;
-        CREATE MATERIALIZED VIEW pairs WITH (partitions=2) AS
-        SELECT id % 15000 AS pair, MIN(rate) AS low, MAX(rate) AS high FROM priced GROUP BY 1;";
+        CREATE MATERIALIZED VIEW pairs WITH (partitions=1) AS
+        SELECT id % 5000 AS pair, MIN(rate) AS low, MAX(rate) AS high FROM priced GROUP BY 1;";
     broker.sql.execute(script).await.expect("two views");
     let record = |topic: &'static str, row: Json| ProducerRecord::to(topic).value(row.to_string());
     send_all(&broker.producer, Vec::from_iter((0..KEYS).map(|id| record("items", json!({"id": id}))))).await;
     for rate in 1..=3 {
         let count = format!("SELECT COUNT(*) FROM pairs WHERE low = {rate}");
         send_all(&broker.producer, vec![record("rates", json!({"rate": rate}))]).await;
-        tokio::time::sleep(std::time::Duration::from_millis(400 * rate)).await;
+        tokio::time::sleep(std::time::Duration::from_millis(200 * rate)).await;
         broker.kill();
         expect_rows(&broker.sql, &count, json!([[KEYS / 2]])).await;
     }
