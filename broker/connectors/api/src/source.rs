@@ -42,6 +42,9 @@ pub trait SourceOutput {
     /// results only for such states of a table source.
     fn mark_boundary(&mut self, tables: &[usize]) -> Result<()>;
 
+    /// Whether the cluster's feature level has boundaries. Until then, a position stores nothing for them.
+    fn has_boundaries(&self) -> bool;
+
     /// The end offset of each partition of a table. Nothing may be buffered.
     async fn end_offsets(&mut self, table: usize) -> Result<Vec<i64>>;
 

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use leat_client::{Header, ProducerRecord};
 use leat_connector_api::{Record, Result, Source, SourceOutput};
-use leat_metadata::Connector;
+use leat_metadata::{Connector, SQL_REVISION_LEVEL};
 use leat_node::clock::timestamp_ms;
 use leat_sql_runtime::boundary::Gate;
 use leat_storage::GroupId;
@@ -201,6 +201,10 @@ impl SourceOutput for Output<'_, '_> {
         partition.filter(|it| it.leader_epoch() == self.gate.leader_epoch()).ok_or_else(moved)?;
         self.gate.open(tables.iter().map(|&table| self.targets[table].topic.id));
         Ok(())
+    }
+
+    fn has_boundaries(&self) -> bool {
+        self.task.server.image().level() >= SQL_REVISION_LEVEL
     }
 
     async fn end_offsets(&mut self, table: usize) -> Result<Vec<i64>> {

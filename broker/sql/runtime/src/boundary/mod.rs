@@ -21,7 +21,7 @@ use leat_sql_catalog::{Catalog, CatalogEntry};
 use leat_storage::GroupId;
 
 pub use self::gate::{Gate, Gates};
-pub(crate) use self::request::BoundaryRequest;
+pub(crate) use self::request::{BoundaryRequest, current_ends};
 use crate::Pipelines;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);

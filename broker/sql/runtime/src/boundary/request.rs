@@ -110,7 +110,7 @@ impl BoundaryRequest {
 
     pub(crate) async fn serve(&self, pipelines: &Pipelines) -> Result<BoundaryResponse, Error> {
         let (server, timeout) = (&pipelines.server, Duration::from_millis(self.timeout_ms).min(TIMEOUT_MAX));
-        let ids = Vec::from_iter(self.topics.iter().map(|topic| Uuid::from_slice(&topic.id).unwrap_or_default()));
+        let ids = Vec::from_iter(self.topics.iter().map(|topic| uuid(&topic.id)));
         let has_stopped = self.pipeline.is_some_and(|pipeline| pipelines.status_board.has_stopped(pipeline));
         if has_stopped && !ids.iter().any(|id| pipelines.gates.contains(id)) {
             return Ok(BoundaryResponse::default());
@@ -145,14 +145,14 @@ impl RequestedTopic {
         for projection in &self.projections {
             let exchange = projection.partials.as_ref().map(|partials| (Stage::Merge, partials));
             for (stage, input) in [(Stage::Source, topic)].into_iter().chain(exchange) {
-                let ends = ends(&pipelines.server, input, None).await?;
+                let ends = current_ends(&pipelines.server, uuid(input), None).await?;
                 if !projection.wait_until_delivered(pipelines, stage, &ends, has_passed).await {
                     return Ok(None);
                 }
             }
             topic = &projection.output;
         }
-        ends(&pipelines.server, topic, self.barrier().filter(|_| has_passed).as_ref()).await.map(Some)
+        current_ends(&pipelines.server, uuid(topic), self.barrier().filter(|_| has_passed).as_ref()).await.map(Some)
     }
 }
 
@@ -180,8 +180,7 @@ impl RequestedProjection {
 }
 
 /// The current ends of a topic, each after the barrier.
-async fn ends(server: &Server, topic: &[u8], barrier: Option<&Control>) -> Result<Ends, Error> {
-    let topic_id = Uuid::from_slice(topic).unwrap_or_default();
+pub(crate) async fn current_ends(server: &Server, topic_id: Uuid, barrier: Option<&Control>) -> Result<Ends, Error> {
     let count = server.image().topic_by_id(topic_id).map(|topic| topic.partition_count());
     let end = async |partition: i32| -> Result<i64, Error> {
         let group = GroupId { topic_id, partition };
@@ -191,6 +190,10 @@ async fn ends(server: &Server, topic: &[u8], barrier: Option<&Control>) -> Resul
         Ok(server.read_index_with_retry(group, Instant::now()).await?)
     };
     try_join_all((0..count.ok_or_else(|| unavailable("the topic was deleted"))?).map(end)).await
+}
+
+fn uuid(bytes: &[u8]) -> Uuid {
+    Uuid::from_slice(bytes).unwrap_or_default()
 }
 
 fn timed_out() -> Error {

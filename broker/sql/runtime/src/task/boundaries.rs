@@ -245,14 +245,7 @@ impl Task {
     }
 
     async fn current_ends(&self, topics: &[Uuid]) -> Result<Vec<Ends>, String> {
-        let (image, deadline) = (self.server.image(), Instant::now() + TIMEOUT_MIN);
-        let ends = topics.iter().map(|&topic_id| {
-            let partitions = 0..image.topic_by_id(topic_id).map_or(0, |topic| topic.partition_count());
-            try_join_all(
-                partitions
-                    .map(|partition| self.server.read_index_with_retry(GroupId { topic_id, partition }, deadline)),
-            )
-        });
+        let ends = topics.iter().map(|&topic| boundary::current_ends(&self.server, topic, None));
         try_join_all(ends).await.map_err(|error| format!("a partition of its source is unavailable: {error}"))
     }
 }

@@ -205,7 +205,7 @@ impl<'a, 't> Stream<'a, 't> {
                 return Err(Exit::Resync(subscriber.table, reason.to_owned()));
             };
             decoder.writer.begin(transaction, false);
-            if matches!(change, Change::Truncate) {
+            if matches!(change, Change::Truncate) && self.task.output.has_boundaries() {
                 self.task.position.truncation_lsn = transaction.commit_lsn + 1;
             }
             decoder.write(self.task, subscriber.table, change, &mut self.buffers).await?;
