@@ -231,7 +231,20 @@ async fn a_statement_that_reads_nanoseconds_also_compares_them() {
             "SELECT x + 0 FROM (SELECT a + INTERVAL '1' SECOND AS x FROM trades WHERE a > b) AS s",
             json!([[1_000_000_009]]),
         ),
+        ("SELECT SUM(a) FROM trades WHERE NULLIF(a, b) IS NULL", json!([[10]])),
+        ("SELECT SUM(NULLIF(a, b)) FROM trades", json!([[10]])),
+        ("SELECT SUM(a) FROM trades WHERE CASE a WHEN b THEN false ELSE true END AND a > b", json!([[9]])),
+        ("SELECT SUM(a) FROM trades WHERE a + INTERVAL '1' SECOND > b + INTERVAL '1' SECOND", json!([[9]])),
+        ("SELECT SUM(a) FROM trades WHERE a + INTERVAL '200000' DAY < b + INTERVAL '200000' DAY", json!([[1]])),
+        ("SELECT SUM(a) FROM trades WHERE a BETWEEN b - INTERVAL '1' SECOND AND b", json!([[11]])),
+        ("SELECT SUM(a) FROM trades WHERE ARRAY_CONTAINS(ARRAY[b], a)", json!([[10]])),
+        ("SELECT SUM(a) FROM trades WHERE CARDINALITY(FILTER(ARRAY[a], x -> x > b)) = 1", json!([[9]])),
+        ("SELECT SUM(a) FROM trades WHERE a >= TIMESTAMP '1970-01-01 00:00:00'", json!([[20]])),
         // These have no nanoseconds.
+        (
+            "SELECT SUM(a) FROM trades WHERE TIMESTAMPDIFF(MICROSECOND, a, b) = TIMESTAMPDIFF(MICROSECOND, b, b)",
+            json!([[20]]),
+        ),
         ("SELECT SUM(a) FROM trades GROUP BY DATE_TRUNC('microsecond', a)", json!([[20]])),
         (
             "SELECT SUM(a) FROM trades GROUP BY TIMESTAMPDIFF(MICROSECOND, TIMESTAMP '1970-01-01 00:00:00', a), EPOCH_US(a)",
@@ -242,6 +255,8 @@ async fn a_statement_that_reads_nanoseconds_also_compares_them() {
     }
     let query = "SELECT YEAR(ANY_VALUE(IF(id < 0, NULL, STRUCT(x := a, y := id)))->x), SUM(a) FROM trades";
     assert_eq!(run(&mut fixture.sql, query).await.0, json!([[1970, 20]]));
+    let query = "SELECT SUM(a) FROM trades WHERE ARRAY_POSITION(ARRAY[b, a], a) = 2";
+    assert_eq!(run(&mut fixture.sql, query).await.0, json!([[10]]));
     let query = "SELECT SUM(a) FROM trades WHERE a + INTERVAL '200000' DAY > b";
     assert_eq!(run(&mut fixture.sql, query).await.0, json!([[20]]));
     // Finer groups on one side of a join would repeat the rows of the other.
@@ -251,6 +266,14 @@ async fn a_statement_that_reads_nanoseconds_also_compares_them() {
             20,
         ),
         ("SELECT SUM(s->x) FROM (SELECT DISTINCT STRUCT(x := b, y := 1) AS s FROM trades) AS d", 5),
+        // These take only microseconds.
+        ("SELECT SUM(a) FROM trades WHERE a = TIMESTAMP '1970-01-01 00:00:00'", 20),
+        ("SELECT SUM(a) FROM trades WHERE CARDINALITY(ARRAY_DISTINCT(ARRAY[a, b])) = 1", 20),
+        ("SELECT SUM(a) FROM trades HAVING CARDINALITY(MAP_KEYS(HISTOGRAM(a))) = 1", 20),
+        (
+            "SELECT SUM(a) FROM (SELECT a, COUNT(*) OVER (ORDER BY a RANGE INTERVAL '1' SECOND PRECEDING) AS n FROM trades) AS s WHERE n > 0",
+            20,
+        ),
     ] {
         assert_eq!(run(&mut fixture.sql, query).await.0, json!([[expected]]), "{query}");
         assert!(warns(&fixture, query, INEXACT).await, "{query}");
@@ -261,7 +284,7 @@ async fn a_statement_that_reads_nanoseconds_also_compares_them() {
     let inner = json!({"type": "record", "name": "Inner", "fields": fields});
     let schema = json!({"type": "record", "name": "Outer", "fields": [{"name": "s", "type": inner}]});
     publish(&mut fixture, "nested", ("AVRO", &schema.to_string()), &[0xde, 0x0f, 2, 4]).await;
-    let query = "SELECT s->x + 0, EPOCH_NS(s->u) FROM nested WHERE s->u = s->x AND s->y - 1 < s->y";
+    let query = "SELECT s->x + 0, EPOCH_NS(s->u) FROM nested WHERE s->u <= s->x AND s->y - 1 < s->y";
     assert_eq!(run(&mut fixture.sql, query).await, (json!([[1_007, 1_000]]), String::new()));
 
     let latest = "CREATE MATERIALIZED VIEW latest AS SELECT id, a + 0 AS n FROM trades ORDER BY a DESC LIMIT 1";

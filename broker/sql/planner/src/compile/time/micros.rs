@@ -33,6 +33,12 @@ fn whole_micros(time: &TypedExpr, rules: DialectRules) -> TypedExpr {
     TypedExpr::new(expr, time.data_type.clone())
 }
 
+/// A number, which unlike the interval between the two times has no nanoseconds.
+fn micros_between(from: Expr, to: Expr, rules: DialectRules) -> TypedExpr {
+    let distance = checked(Subtract, to, from);
+    TypedExpr::new(if rules.has_coercible_columns { checked(Divide, distance, int(1)) } else { distance }, BigInt)
+}
+
 /// Calls another function with the arguments of a call.
 fn redirect(expr: Expr, name: &str) -> Expr {
     match (expr, time_overload(name)) {
@@ -70,7 +76,7 @@ pub(in crate::compile) fn call_overload(
             whole_micros(time, rules)
         }
         ("TIMESTAMPDIFF", [unit, from, to]) if names_microsecond(unit) => {
-            TypedExpr::new(checked(Subtract, micros(to)?, micros(from)?), BigInt)
+            micros_between(micros(from)?, micros(to)?, rules)
         }
         ("TIMESTAMPADD" | "TIMESTAMPSUB" | "TIMEADD" | "TIMESUB", [unit, count, time]) if names_microsecond(unit) => {
             let to = if name.starts_with("TIMESTAMP") { TimestampMicros } else { TimeMicros };
@@ -148,7 +154,7 @@ pub(super) fn call_by_types(it: &Call<'_>, types: &[Type]) -> Result<Option<Type
         ("TO_TIMESTAMP", [Double | Decimal(_, 4..)]) => narrowest(from_epoch(seconds(0)?, 6, context)),
         ("DATE_DIFF" | "DATEDIFF", [_, from, to]) if names_microsecond(&it.arguments[0]) => {
             let common = if from.is_time_of_day() || to.is_time_of_day() { TimeMicros } else { TimestampMicros };
-            TypedExpr::new(checked(Subtract, it.argument(2, common.clone())?, it.argument(1, common)?), BigInt)
+            micros_between(it.argument(1, common.clone())?, it.argument(2, common)?, it.rules)
         }
         ("DATE_TRUNC", [_, time]) if names_microsecond(&it.arguments[0]) && is_temporal(time) => {
             whole_micros(&it.arguments[1], it.rules)

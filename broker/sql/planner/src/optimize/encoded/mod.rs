@@ -244,11 +244,8 @@ fn rewrite(
         }
         NodeKind::Calc(calc) => {
             calc.filters.iter_mut().chain(&mut calc.projection).for_each(|expr| rows[0].resolve(expr));
-            let mut types = node.columns.iter().map(|it| &it.1);
             let companion = |expr: &Expr| {
-                // The difference of two times can also be a number of microseconds.
-                let is_time = types.next() != Some(&Type::BigInt);
-                (shifted_time(expr).is_none() || (is_time && outcome.keeps_shifts)).then(|| rows[0].companion(expr))?
+                (shifted_time(expr).is_none() || outcome.keeps_shifts).then(|| rows[0].companion(expr))?
             };
             [own(0..width), extend(&mut calc.projection, 0, companion)].concat()
         }

@@ -2,10 +2,12 @@
 //! Otherwise it would show the exact value of the wrong row. Other statements read only the microseconds,
 //! and their decoder warns of the rest.
 
-use leat_plan::graph::{Graph, JoinMode, Node, NodeId, NodeKind, Recursion, Sink, SortKey, WindowFunction};
+use leat_plan::graph::{
+    Graph, JoinMode, Node, NodeId, NodeKind, Recursion, Sink, SortKey, WindowBound, WindowFunction,
+};
 use leat_plan::{AggregateCall, Function};
-use leat_values::expr::Expr;
 use leat_values::expr::function::DESCENDING;
+use leat_values::expr::{CastRules, Comparison, Expr, NumericType, Operator};
 use leat_values::value::{Type, Value};
 
 use super::row::{Row, shifted_time};
@@ -14,7 +16,7 @@ use crate::optimize::unique_keys;
 
 pub(super) const INEXACT_KEY: Notice = Notice::constant(
     Code::InexactValue,
-    "A time in nanoseconds is a key or an order of which only the microseconds count. Use CAST(x AS BIGINT) there to \
+    "A time in nanoseconds is compared or ordered where only the microseconds count. Use CAST(x AS BIGINT) there to \
      tell closer times apart.",
 );
 
@@ -74,6 +76,11 @@ pub(super) fn refine_keys(node: &mut Node, rows: &[Row<'_>]) {
             row.refine_partition(&mut analytic.partition);
             row.refine_order(&mut analytic.order);
             for call in &analytic.calls {
+                for bound in call.frame.iter().flat_map(|it| [&it.start, &it.end]) {
+                    if let WindowBound::Range { key, .. } = bound {
+                        row.note_inexact([&key.column]);
+                    }
+                }
                 let (WindowFunction::Aggregate(aggregate), [argument, ..]) = (&call.function, &call.arguments[..])
                 else {
                     continue;
@@ -143,9 +150,16 @@ impl Row<'_> {
         self.nanos(companion, Precision::Everywhere)
     }
 
-    /// A shifted time is an ordinary one: its nanoseconds could overflow, and a difference looks the same.
-    fn unshifted_companion(&self, time: &Expr) -> Option<(Expr, Type)> {
-        (self.outcome.precision != Precision::Nowhere && shifted_time(time).is_none()).then(|| self.companion(time))?
+    /// The companion of a time, or of a value with times, that has nanoseconds.
+    fn exact(&self, value: &Expr) -> Option<(Expr, Type)> {
+        (self.outcome.precision != Precision::Nowhere).then(|| self.companion(value))?.filter(|it| has_nanos(&it.1))
+    }
+
+    /// Notes that an operation takes only the microseconds of these values.
+    fn note_inexact_values<'e>(&self, values: impl IntoIterator<Item = &'e Expr>) {
+        if values.into_iter().any(|it| self.nanos(self.exact(it), Precision::Orders).is_some()) {
+            self.outcome.has_inexact_key.set(true);
+        }
     }
 
     fn note_inexact<'c>(&self, columns: impl IntoIterator<Item = &'c usize>) {
@@ -169,30 +183,107 @@ impl Row<'_> {
         *order = order.iter().flat_map(with_nanos).flatten().collect();
     }
 
-    /// Replaces some times by their nanoseconds, if all have them.
-    fn refine_all(&self, mut times: Vec<&mut Expr>, needed: Precision) {
-        times.retain(|time| **time != Expr::Literal(Value::Null));
-        let companions = times.iter().map(|it| self.unshifted_companion(it)).collect::<Option<Vec<_>>>();
-        let nanos = companions.and_then(|all| all.into_iter().map(|it| self.nanos(Some(it), needed)).collect());
-        times.into_iter().zip::<Vec<_>>(nanos.unwrap_or_default()).for_each(|(time, nanos)| *time = nanos);
+    /// Replaces a key by its nanoseconds. Those of a shifted time could overflow.
+    fn refine_key(&self, key: &mut Expr, needed: Precision) {
+        if shifted_time(key).is_some() {
+            self.note_inexact_values([&*key]);
+        } else if let Some(nanos) = self.nanos(self.exact(key), needed) {
+            *key = nanos;
+        }
     }
 
-    /// Lets an operation take the nanoseconds. Beside an ordinary time, only the microseconds count.
+    /// Replaces the times that are compared with each other by their nanoseconds, if all have them. An ordinary time
+    /// may be a copy that has lost its own, so beside one only the microseconds count.
+    fn refine_operands(&self, mut times: Vec<&mut Expr>) -> bool {
+        times.retain(|time| **time != Expr::Literal(Value::Null));
+        let nanos = times.iter().map(|it| self.nanos(self.exact(it), Precision::Everywhere));
+        let Some(nanos) = Vec::from_iter(nanos).into_iter().collect::<Option<Vec<_>>>() else {
+            self.note_inexact_values(times.iter().map(|it| &**it));
+            return false;
+        };
+        let is_shifted = times.iter().any(|it| shifted_time(it).is_some());
+        for (time, nanos) in times.into_iter().zip(nanos) {
+            *time = match self.dropped_nanos(time).filter(|_| is_shifted) {
+                Some(dropped) => decimal_nanos(time.clone(), dropped),
+                None => nanos,
+            };
+        }
+        true
+    }
+
+    /// Lets an operation take the nanoseconds, or notes that it cannot.
     pub(super) fn refine(&self, expr: &mut Expr) {
+        if self.outcome.precision == Precision::Nowhere {
+            return;
+        }
         let operands: Vec<&mut Expr> = match expr {
+            // Nanoseconds never take a time up to the next microsecond.
+            Expr::Compare(Comparison::Lt | Comparison::GtEq, time, bound)
+            | Expr::Compare(Comparison::Gt | Comparison::LtEq, bound, time)
+                if self.exact(bound).is_none() && self.is_truncated(time) =>
+            {
+                return;
+            }
             Expr::Compare(_, left, right) | Expr::Distinct(left, right) => vec![left, right],
             Expr::Between(value, low, high) => vec![value, low, high],
             Expr::In(value, list) => [&mut **value].into_iter().chain(list).collect(),
-            Expr::Call(function, key, _) if **function == DESCENDING => {
-                return self.refine_all(key.iter_mut().collect(), Precision::Orders);
-            }
-            Expr::Call(function, arguments, _) if function.name() == "EPOCH_NS" => {
-                let companion = arguments.first().and_then(|time| self.unshifted_companion(time));
-                return self.nanos(companion, Precision::Orders).map_or((), |nanos| *expr = nanos);
-            }
+            Expr::Call(..) => return self.refine_function(expr),
             _ => return,
         };
-        self.refine_all(operands, Precision::Everywhere);
+        self.refine_operands(operands);
+    }
+
+    /// Whether at most one time with nanoseconds is in a sum, so that its microseconds are the exact value rounded down.
+    fn is_truncated(&self, time: &Expr) -> bool {
+        match (time, shifted_time(time)) {
+            (Expr::Arithmetic(.., other), _) if self.exact(other).is_some() => false,
+            (_, Some(operand)) => self.is_truncated(operand),
+            _ => self.exact(time).is_none_or(|it| it.1 == Type::BigInt),
+        }
+    }
+
+    fn refine_function(&self, call: &mut Expr) {
+        let Expr::Call(function, arguments, _) = call else { return };
+        match (function.name(), &mut arguments[..]) {
+            (_, [key]) if **function == DESCENDING => self.refine_key(key, Precision::Orders),
+            ("EPOCH_NS", [time]) => {
+                if let Some(nanos) = self.nanos(self.exact(time), Precision::Orders) {
+                    *call = nanos;
+                }
+            }
+            ("NULLIF", [time, other]) => {
+                let (mut left, mut right) = (time.clone(), other.clone());
+                if self.refine_operands(vec![&mut left, &mut right]) && left != *time {
+                    let is_equal = Expr::Compare(Comparison::Eq, left.into(), right.into());
+                    *call = Expr::Case(vec![(is_equal, Expr::Literal(Value::Null))], time.clone().into());
+                }
+            }
+            ("ARRAY_CONTAINS" | "CONTAINS" | "ARRAY_POSITION", [array, time, ..]) => {
+                let times = self.exact(array).filter(|it| it.1 == Type::Array(Type::BigInt.into()));
+                let sought = self.exact(time).filter(|_| times.is_some() && shifted_time(time).is_none());
+                match times.zip(self.nanos(sought, Precision::Everywhere)) {
+                    Some(((times, _), sought)) => (*array, *time) = (times, sought),
+                    None => self.note_inexact_values([&*array, &*time]),
+                }
+            }
+            (
+                "ARRAY_DISTINCT" | "ARRAY_EXCEPT" | "ARRAY_INTERSECT" | "ARRAY_UNION" | "ARRAY_REMOVE"
+                | "ARRAY_REPLACE",
+                compared,
+            ) => self.note_inexact_values(compared.iter().take(2)),
+            _ => {}
+        }
+    }
+
+    /// Pairs the elements of a lambda with their nanoseconds only if its body compares them.
+    pub(super) fn refine_lambda(&self, lambda: &mut Expr) {
+        if self.outcome.precision != Precision::Nowhere {
+            let (count, mut refined) = (self.outcome.nanos_count.get(), lambda.clone());
+            self.resolve_lambda(&mut refined);
+            if self.outcome.nanos_count.get() > count {
+                *lambda = refined;
+            }
+        }
     }
 
     /// For the calls that count times, or order by them without returning them. A time is an integer to the
@@ -216,8 +307,10 @@ impl Row<'_> {
             (function, argument)
                 if function.is_distinct() || matches!(function, Function::Histogram { .. } | Function::Mode { .. }) =>
             {
-                let has_times = self.unshifted_companion(argument).is_some_and(|it| has_nanos(&it.1));
-                return self.outcome.has_inexact_key.update(|has| has || has_times);
+                return self.note_inexact_values([match argument {
+                    Expr::Cast { operand, .. } if matches!(function, Function::Histogram { .. }) => &**operand,
+                    argument => argument,
+                }]);
             }
             // Only the binder constructs the rows of these calls, each with the value after the sort keys.
             (Function::Min | Function::Max | Function::SortedList { .. }, Expr::Struct(values)) => {
@@ -225,6 +318,16 @@ impl Row<'_> {
             }
             _ => return,
         };
-        keys.iter_mut().for_each(|key| self.refine_all(vec![key], needed));
+        keys.iter_mut().for_each(|key| self.refine_key(key, needed));
     }
+}
+
+/// The nanoseconds of a time or an interval of any size.
+fn decimal_nanos(micros: Expr, dropped: Expr) -> Expr {
+    let [micros, thousand, dropped] = [micros, Expr::Literal(Value::Int(1_000)), dropped].map(|it| {
+        let (from, to) = (Type::BigInt, Type::Decimal(38, 0));
+        Box::new(Expr::Cast { operand: it.into(), from, to, lenient: false, casts: CastRules::V1 })
+    });
+    let whole = Expr::Arithmetic(Operator::Multiply, NumericType::Decimal(38, 0), micros, thousand);
+    Expr::Arithmetic(Operator::Add, NumericType::Decimal(38, 0), whole.into(), dropped)
 }

@@ -103,8 +103,10 @@ impl<'a> Row<'a> {
         }
         expr.for_each_child_mut(&mut |child| self.resolve(child));
         self.refine(expr);
-        if matches!(expr, Expr::Lambda(lambda) if converts(&lambda.op)) {
-            self.resolve_lambda(expr);
+        match expr {
+            Expr::Lambda(lambda) if converts(&lambda.op) => self.resolve_lambda(expr),
+            Expr::Lambda(_) => self.refine_lambda(expr),
+            _ => {}
         }
     }
 
@@ -220,9 +222,8 @@ impl<'a> Row<'a> {
         is_plain
     }
 
-    /// What the microseconds of a sum of times and intervals lack. An integer can pass for one, but nothing
-    /// asks for its companion.
-    fn dropped_nanos(&self, time: &Expr) -> Option<Expr> {
+    /// What the microseconds of a time, or of a sum of times and intervals, lack.
+    pub(super) fn dropped_nanos(&self, time: &Expr) -> Option<Expr> {
         let Some(operand) = shifted_time(time) else {
             let (exact, _) = self.companion(time).filter(|it| it.1 == Type::BigInt)?;
             return Some(compute(Operator::Subtract, exact, nanos_of(time)));
