@@ -207,4 +207,7 @@ async fn a_pipeline_that_crashes_the_planner_does_so_only_once() {
     copies.expect_state(&["cannot be compiled", "crashed the planner of broker 1"]).await;
     copies.send("after the restart").await;
     copies.expect_records("sound", 2).await;
+    // It defines nothing, but its name can be freed.
+    let again = "DROP STREAM faulty DELETE TOPIC; CREATE STREAM faulty AS SELECT note FROM notes;";
+    copies.sql().execute(again).await.expect("a new pipeline");
 }

@@ -178,6 +178,9 @@ impl CatalogEntry {
         if statement.topics.is_some() || statement.is_virtual_view() {
             definitions.put_counts(&statement.name);
         }
+        if self.error.is_some() {
+            definitions.mark_unusable(&statement.name);
+        }
         if statement.settings.contains_key(ORPHANED_SETTING) {
             definitions.mark_orphaned(&statement.name);
         }

@@ -380,6 +380,8 @@ pub struct Catalog {
     counts_tables: BTreeMap<String, Definition>,
     /// Names of streams and tables left behind by terminated pipelines.
     orphaned: BTreeSet<String>,
+    /// Names of stored statements that no longer compile. They define nothing, but can be dropped.
+    unusable: BTreeSet<String>,
     /// Sources from before feature level 5, with the microseconds that their statements declare.
     precise: BTreeMap<String, Definition>,
     types: Types,
@@ -505,6 +507,16 @@ impl Catalog {
         self.orphaned.insert(name.to_owned());
     }
 
+    /// Notes that the statement with this name no longer compiles.
+    pub fn mark_unusable(&mut self, name: &str) {
+        self.unusable.insert(name.to_owned());
+    }
+
+    /// Whether there is something to drop.
+    pub(super) fn has_statement(&self, name: &Identifier) -> bool {
+        self.find(name).is_some() || self.unusable.iter().any(|it| name.matches(it))
+    }
+
     /// Whether a definition was left behind by a terminated pipeline.
     pub fn is_orphaned(&self, name: &str) -> bool {
         self.orphaned.contains(name)
@@ -558,6 +570,7 @@ impl Catalog {
     /// Removes a definition by its exact name.
     pub fn remove(&mut self, name: &str) -> Option<Definition> {
         self.orphaned.remove(name);
+        self.unusable.remove(name);
         self.precise.remove(name);
         self.counts_tables.remove(&format!("{name}{COUNTS_SUFFIX}"));
         self.counts_tables.remove(&format!("{name}{OPERATORS_SUFFIX}"));

@@ -212,7 +212,7 @@ fn compile_kind(
         StatementKind::Upgrade(name) => Action::Upgrade(catalog_name(name, catalog)),
         StatementKind::Terminate(name) => Action::Terminate(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::Drop { kind, name, if_exists, delete_topic } => {
-            let is_missing = catalog.find(name).is_none() && *kind != ObjectKind::Pipeline;
+            let is_missing = !catalog.has_statement(name) && *kind != ObjectKind::Pipeline;
             if is_missing && !if_exists {
                 resolve_source(name, catalog)?;
             }
