@@ -1,7 +1,7 @@
 //! What a pipeline publishes while its input flows.
 
 use leat_client::sql::{Event, Sql};
-use leat_client::{Producer, ProducerRecord};
+use leat_client::{Consumer, Producer, ProducerRecord};
 use serde_json::{Value as Json, json};
 
 use super::inference::send_all;
@@ -84,6 +84,53 @@ fn transfers(round: i32, count: i32) -> Vec<ProducerRecord> {
     (0..count).map(transfer).collect()
 }
 
+/// Sends transfers until it is stopped.
+struct Load {
+    stop: tokio::sync::watch::Sender<bool>,
+    task: tokio::task::JoinHandle<i32>,
+}
+
+impl Load {
+    async fn start(bootstrap: &str) -> Load {
+        const TRANSFERS_PER_ROUND: i32 = 20;
+        let producer = Producer::builder().bootstrap(bootstrap).build().await.expect("a producer");
+        let (stop, stopped) = tokio::sync::watch::channel(false);
+        let task = tokio::spawn(async move {
+            let mut rounds = 0;
+            while !*stopped.borrow() {
+                send_all(&producer, transfers(rounds, TRANSFERS_PER_ROUND)).await;
+                tokio::time::sleep(std::time::Duration::from_millis(30)).await;
+                rounds += 1;
+            }
+            producer.close().await;
+            rounds * TRANSFERS_PER_ROUND
+        });
+        Load { stop, task }
+    }
+
+    /// Returns the number of transfers.
+    async fn stop(self) -> i32 {
+        self.stop.send_replace(true);
+        self.task.await.expect("all rows are acknowledged")
+    }
+}
+
+async fn record_count(bootstrap: &str, topic: &str) -> usize {
+    let consumer = Consumer::builder().bootstrap(bootstrap).build().await.expect("a consumer");
+    let partitions = consumer.partitions(topic).await.expect("partitions");
+    let ends = consumer.end_offsets(&partitions).await.expect("offsets");
+    consumer.close().await;
+    ends.values().sum::<i64>() as usize
+}
+
+/// Waits until a view has counted all entries, and checks that each of its records has the balance 0.
+async fn assert_always_balanced(bootstrap: &str, view: &str, entries: i32) {
+    let value = |record: &leat_client::ConsumerRecord| serde_json::from_slice::<Json>(record.value.as_ref()?).ok();
+    let records = read(bootstrap, view, |all| all.iter().filter_map(value).any(|it| it["entries"] == entries)).await;
+    let sums = Vec::from_iter(records.iter().filter_map(value).filter(|it| !it["balance"].is_null()));
+    assert!(sums.len() >= 5 && sums.iter().all(|it| it["balance"] == 0), "{view}: {sums:?}");
+}
+
 /// The sum of a query's first column; `None` if the query fails or has a notice.
 async fn sum_without_notice(sql: &mut Sql, query: &str) -> Option<i64> {
     let (mut events, mut sum) = (sql.run(&format!("SET 'wait' = '0 s'; {query}")).await.ok()?, Some(0));
@@ -99,25 +146,13 @@ async fn sum_without_notice(sql: &mut Sql, query: &str) -> Option<i64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and_rescaling() {
-    const TRANSFERS_PER_ROUND: i32 = 20;
     if skip_unless_leat("queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and_rescaling") {
         return;
     }
     let mut cluster = Cluster::start(3, &["leat.pipeline.base.bytes=20000"]);
     let (mut sql, bootstrap) = (Sql::new(cluster.http_address(1)), cluster.bootstrap());
     sql.execute(&format!("{TRANSFERS}{BALANCES}{}", sums_view(2))).await.expect("two views");
-    let producer = Producer::builder().bootstrap(&bootstrap).build().await.expect("a producer");
-    let (stop, stopped) = tokio::sync::watch::channel(false);
-    let load = tokio::spawn(async move {
-        let mut rounds = 0;
-        while !*stopped.borrow() {
-            send_all(&producer, transfers(rounds, TRANSFERS_PER_ROUND)).await;
-            tokio::time::sleep(std::time::Duration::from_millis(30)).await;
-            rounds += 1;
-        }
-        producer.close().await;
-        rounds
-    });
+    let load = Load::start(&bootstrap).await;
     // The sequencers have the last partitions of their topics.
     let kills = [("balances-partials", 3), ("sums-partials", 3), ("balances", 0)];
     let statements =
@@ -137,13 +172,161 @@ async fn queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and
             wait_until_async(&statement, async || sql.execute(&statement).await).await;
         }
     }
-    stop.send_replace(true);
-    let last =
-        json!({"balance": 0, "entries": 2 * TRANSFERS_PER_ROUND * load.await.expect("all rows are acknowledged")});
-    let value = |record: &leat_client::ConsumerRecord| serde_json::from_slice::<Json>(record.value.as_ref()?).ok();
-    let records = read(&bootstrap, "sums", |all| all.iter().filter_map(value).any(|it| it == last)).await;
-    let sums = Vec::from_iter(records.iter().filter_map(value).filter(|it| !it["entries"].is_null()));
-    assert!(sums.len() >= 5 && sums.iter().all(|it| it["balance"] == 0), "{sums:?}");
+    assert_always_balanced(&bootstrap, "sums", 2 * load.stop().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn views_that_join_views_of_one_source_see_one_cut_of_it_through_failovers_pauses_and_rescaling() {
+    if skip_unless_leat("views_that_join_views_of_one_source_see_one_cut_of_it_through_failovers_pauses_and_rescaling")
+    {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &["leat.pipeline.base.bytes=20000"]);
+    let (mut sql, bootstrap) = (Sql::new(cluster.http_address(1)), cluster.bootstrap());
+    let difference = |name: &str, partitions: i32, left: &str, right: &str| {
+        format!(
+            "CREATE OR REPLACE MATERIALIZED VIEW {name} WITH (partitions={partitions}) AS
+             SELECT SUM(amount) AS balance, SUM(n) AS entries FROM ({left} UNION ALL {right}) AS both_sides;"
+        )
+    };
+    let (paid, by_parity) = ("SELECT -amount AS amount, n FROM paid", "SELECT amount, n FROM by_parity");
+    let script = format!(
+        "{TRANSFERS}
+         CREATE MATERIALIZED VIEW paid WITH (partitions=2) AS
+         SELECT payer, SUM(amount) AS amount, COUNT(*) AS n FROM transfers GROUP BY payer;
+         CREATE MATERIALIZED VIEW received WITH (partitions=2) AS
+         SELECT payee, SUM(amount) AS amount, COUNT(*) AS n FROM transfers GROUP BY payee;
+         CREATE MATERIALIZED VIEW by_parity WITH (partitions=1) AS
+         SELECT payee % 2 AS parity, SUM(amount) AS amount, SUM(n) AS n FROM received GROUP BY 1;
+         {} {}",
+        difference("of_views", 1, paid, by_parity),
+        difference("with_source", 1, paid, "SELECT amount, 1 FROM transfers")
+    );
+    sql.execute(&script).await.expect("five views");
+    let load = Load::start(&bootstrap).await;
+    let kills = [("paid-partials", 2), ("of_views-partials", 0), ("transfers", 0)];
+    let statements = ["PAUSE received; RESUME received", "SAVEPOINT paid 'a'", "SAVEPOINT with_source 'b'"];
+    let statements = statements.map(str::to_owned).into_iter().chain([difference("of_views", 2, paid, by_parity)]);
+    for (kill, statement) in kills.map(|it| (Some(it), None)).into_iter().chain(statements.map(|it| (None, Some(it)))) {
+        // Both keep publishing while records arrive.
+        for view in ["of_views", "with_source"] {
+            let written = record_count(&bootstrap, view).await;
+            read(&bootstrap, view, |all| all.len() > written + 1).await;
+        }
+        if let Some((topic, partition)) = kill {
+            let node = leader(&bootstrap, topic, partition, None).await;
+            cluster.kill(node);
+            cluster.restart(node);
+        }
+        if let Some(statement) = statement {
+            wait_until_async(&statement, async || sql.execute(&statement).await).await;
+        }
+    }
+    let count = load.stop().await;
+    for view in ["of_views", "with_source"] {
+        assert_always_balanced(&bootstrap, view, 2 * count).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_declarations_of_a_topic_have_common_cuts_and_a_filter_between_gets_a_notice() {
+    if skip_unless_leat("two_declarations_of_a_topic_have_common_cuts_and_a_filter_between_gets_a_notice") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let view = |name: &str, source: &str| {
+        format!(
+            "CREATE MATERIALIZED VIEW {name} AS SELECT SUM(amount) AS balance, COUNT(*) AS entries
+             FROM (SELECT amount FROM transfers UNION ALL SELECT -amount FROM {source}) AS both_sides;"
+        )
+    };
+    let sources = "CREATE STREAM amounts (amount BIGINT) WITH (kafka_topic='transfers', dialect='standard');
+        CREATE STREAM large AS SELECT * FROM transfers WHERE amount > 0;";
+    fixture.execute(&format!("{TRANSFERS}{sources}")).await;
+    for (name, source, is_noted) in [("declared", "amounts", false), ("filtered", "large", true)] {
+        let (mut events, mut notices) = (fixture.sql.run(&view(name, source)).await.expect("a view"), Vec::new());
+        while let Some(event) = events.next().await.expect("a view") {
+            notices.extend(if let Event::Notice(notice) = event { Some(format!("{notice:?}")) } else { None });
+        }
+        assert_eq!(notices.iter().any(|it| it.contains("Pipeline large passes on no cuts")), is_noted, "{notices:?}");
+    }
+    let load = Load::start(&fixture.broker.bootstrap()).await;
+    read(&fixture.broker.bootstrap(), "declared", |all| all.len() > 15).await;
+    assert_always_balanced(&fixture.broker.bootstrap(), "declared", 2 * load.stop().await).await;
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_paused_view_has_the_rows_of_one_cut() {
+    if skip_unless_leat("a_paused_view_has_the_rows_of_one_cut") {
+        return;
+    }
+    let cluster = Cluster::start(3, &[]);
+    let mut sql = Sql::new(cluster.http_address(1));
+    sql.execute(&format!("{TRANSFERS}{}", BALANCES.replace("partitions=3", "partitions=8"))).await.expect("a view");
+    let load = Load::start(&cluster.bootstrap()).await;
+    for _ in 0..10 {
+        // The pause comes while the view works through a backlog.
+        let written = record_count(&cluster.bootstrap(), "balances").await;
+        sql.execute("RESUME balances").await.expect("a resumption");
+        read(&cluster.bootstrap(), "balances", |all| all.len() > written).await;
+        sql.execute("PAUSE balances").await.expect("a pause");
+        assert_eq!(Fixture::rows_of(&mut sql, "SELECT SUM(balance) FROM balances").await, [[json!(0)]]);
+    }
+    load.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_with_a_lookup_join_passes_its_cuts_on() {
+    if skip_unless_leat("a_table_with_a_lookup_join_passes_its_cuts_on") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let script = "
+        CREATE STREAM transfers (payer INT, payee INT, amount BIGINT) WITH (kafka_topic='transfers', value_format='JSON', partitions=4);
+        CREATE TABLE rates (id INT PRIMARY KEY, rate BIGINT) WITH (kafka_topic='rates', value_format='JSON', partitions=4);
+        INSERT INTO rates VALUES (1, 3);
+        CREATE TABLE balances WITH (partitions=3) AS
+        SELECT t.account, SUM(t.change * COALESCE(r.rate, CAST(3 AS BIGINT))) AS balance, COUNT(*) AS entries FROM (
+            SELECT payer AS account, -amount AS change FROM transfers UNION ALL SELECT payee, amount FROM transfers
+        ) t LEFT JOIN rates r ON t.account = r.id GROUP BY t.account;
+        SET 'dialect' = 'standard';";
+    fixture.execute(&format!("{script}{}", sums_view(1))).await;
+    let load = Load::start(&fixture.broker.bootstrap()).await;
+    read(&fixture.broker.bootstrap(), "sums", |all| all.len() > 15).await;
+    assert_always_balanced(&fixture.broker.bootstrap(), "sums", 2 * load.stop().await).await;
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_watermark_of_a_join_is_sent_once_for_each_partition() {
+    const PARTITIONS: i32 = 16;
+    if skip_unless_leat("the_watermark_of_a_join_is_sent_once_for_each_partition") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let stream = |name: &str| {
+        format!(
+            "CREATE STREAM {name} (id INT, ts TIMESTAMP(3), WATERMARK FOR ts AS ts)
+             WITH (kafka_topic='{name}', partitions={PARTITIONS}, dialect='standard');"
+        )
+    };
+    let join = "CREATE STREAM unpaid AS SELECT o.id FROM orders o LEFT JOIN payments p
+        WITHIN 1 SECOND GRACE PERIOD 0 SECONDS ON o.id = p.id WHERE p.id IS NULL";
+    fixture.execute(&format!("{}{}{join}", stream("orders"), stream("payments"))).await;
+    let mut entries = Vec::new();
+    for round in 1..=3 {
+        let record = |n: i32| {
+            let row = json!({"id": round * 100 + n, "ts": format!("2024-01-01 00:00:{round}0")});
+            ProducerRecord::to(["orders", "payments"][n as usize % 2]).partition(n / 2).value(row.to_string())
+        };
+        send_all(&fixture.producer, Vec::from_iter((0..2 * PARTITIONS).map(record))).await;
+        expect_rows(&fixture.sql, "SELECT COUNT(*) FROM unpaid", json!([[(round - 1) * PARTITIONS]])).await;
+        entries.push(record_count(&fixture.broker.bootstrap(), "unpaid-partials").await as i32);
+    }
+    // Broadcasts alone would be 2 * 16 * 16 records in each round.
+    assert!(entries[2] - entries[0] < 2 * 2 * PARTITIONS * PARTITIONS, "{entries:?}");
+    fixture.stop();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -170,9 +353,9 @@ async fn a_view_starts_on_a_paused_view_and_then_waits_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_kills() {
+async fn a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_replacements_and_kills() {
     const KEYS: i32 = 10_000;
-    if skip_unless_leat("a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_kills") {
+    if skip_unless_leat("a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_replacements_and_kills") {
         return;
     }
     let mut broker = KillableBroker::start(&[]).await;
@@ -180,16 +363,21 @@ async fn a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_kil
         CREATE STREAM items (id INT) WITH (kafka_topic='items', partitions=2, dialect='standard');
         CREATE STREAM rates (rate INT) WITH (kafka_topic='rates', dialect='standard');
         CREATE MATERIALIZED VIEW priced WITH (partitions=3) AS
-        SELECT id, (SELECT MAX(rate) FROM rates) AS rate FROM items GROUP BY id;
-        CREATE MATERIALIZED VIEW pairs WITH (partitions=1) AS
-        SELECT id % 5000 AS pair, MIN(rate) AS low, MAX(rate) AS high FROM priced GROUP BY 1;";
-    broker.sql.execute(script).await.expect("two views");
+        SELECT id, (SELECT MAX(rate) FROM rates) AS rate FROM items GROUP BY id;";
+    let pairs = |rate: u64| {
+        format!(
+            "CREATE OR REPLACE MATERIALIZED VIEW pairs WITH (partitions=1) AS
+             SELECT id % 5000 AS pair, MIN(rate) AS low, MAX(rate) AS high FROM priced WHERE id > -{rate} GROUP BY 1;"
+        )
+    };
+    broker.sql.execute(&format!("{script}{}", pairs(9))).await.expect("two views");
     let record = |topic: &'static str, row: Json| ProducerRecord::to(topic).value(row.to_string());
     send_all(&broker.producer, Vec::from_iter((0..KEYS).map(|id| record("items", json!({"id": id}))))).await;
     for rate in 1..=3 {
         let count = format!("SELECT COUNT(*) FROM pairs WHERE low = {rate}");
         send_all(&broker.producer, vec![record("rates", json!({"rate": rate}))]).await;
         tokio::time::sleep(std::time::Duration::from_millis(200 * rate)).await;
+        broker.sql.execute(&format!("SET 'wait' = '0 s'; {}", pairs(rate))).await.expect("a replacement");
         broker.kill();
         expect_rows(&broker.sql, &count, json!([[KEYS / 2]])).await;
     }
@@ -272,6 +460,9 @@ async fn a_lookup_within_cuts_sees_its_table_and_can_be_migrated_while_that_chan
     for key in 0..KEYS {
         for topic in ["payments", "orders"] {
             fixture.produce(record(topic, key)).await;
+        }
+        if key % 10 == 5 {
+            fixture.execute(&format!("SAVEPOINT joined 'at-{key}'")).await;
         }
     }
     let counts = "SET 'dialect' = 'standard'; SELECT SUM(n), SUM(found) FROM joined";

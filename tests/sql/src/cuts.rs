@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use leat_pipeline::operator::Role;
+use leat_pipeline::operator::{Control, Role};
 use leat_plan::Stage;
 use leat_tests::tier;
 use serde_json::{Value as Json, json};
 
 use crate::schedule::Schedule;
+use crate::topic::Item;
 use crate::{Harness, Record, StatementResult};
 
 const PARTITIONS: usize = 3;
@@ -145,4 +146,54 @@ fn a_record_involves_only_the_partitions_that_it_reaches() {
         Vec::from_iter(harness.records(&internal)[before..].iter().map(is_sequencer)),
         [false, false, true, false]
     );
+}
+
+#[test]
+fn all_partitions_of_a_view_have_the_same_current_time() {
+    let query = "SELECT n / 100 AS k, SUM(x) AS v FROM (
+        SELECT payer AS account, n, -amount AS x FROM t UNION ALL SELECT payee, n, amount FROM t
+    ) AS u WHERE TO_TIMESTAMP(n * 60 + 30) > NOW() OR x = 0 GROUP BY 1";
+    for seed in 0..tier::pick(12, 100) {
+        let mut harness = Harness::new(0).with_seed(seed);
+        (harness.lacks_cuts, harness.flush_rows) = (false, 1_000);
+        harness.run(&format!("{SOURCE} CREATE MATERIALIZED VIEW result AS {query}")).unwrap();
+        harness.produce_all("t", transfers()).unwrap();
+        (0..ROWS_PER_PARTITION).for_each(|_| harness.wait(60_000).unwrap());
+        assert_eq!(changes(&harness), [(0, Some(0)), (0, None)], "seed {seed}");
+    }
+}
+
+#[test]
+fn an_accepted_loss_releases_what_waits_for_the_lost_records() {
+    let query = "SELECT s / 100 AS k, SUM(s) AS v FROM (SELECT SUM(amount) AS s FROM t GROUP BY payer) AS g GROUP BY 1";
+    let transfer = |partition: i32, payer: i32| {
+        let value = Some(json!({"payer": payer, "amount": 1}).to_string().into());
+        Record { partition: Some(partition), value, ..Record::default() }
+    };
+    // Each partition of the internal topic in turn loses what the first transfers have sent to it.
+    for lost in 0..2 * PARTITIONS + 1 {
+        let mut harness = Harness::new(0);
+        harness.run(&format!("{SOURCE} CREATE MATERIALIZED VIEW result AS {query}")).unwrap();
+        let (pipeline, stages) = (harness.running[0].pipeline.number, &mut harness.running[0].stages);
+        let Some(index) =
+            stages.iter().position(|it| (it.role.stage, it.role.partition) == (Stage::Merge, lost as i32))
+        else {
+            continue;
+        };
+        let stage = stages.remove(index);
+        let internal = harness.topic_names().find(|name| name.contains("-partials")).unwrap().to_owned();
+        let len = harness.topics[&internal].logs[lost].items.len();
+        harness.produce_all("t", (0..20).map(|payer| transfer(0, payer))).unwrap();
+        harness.topics.get_mut(&internal).unwrap().logs[lost].items.truncate(len);
+        harness.running[0].stages.push(stage);
+        for log in harness.topics.values_mut().flat_map(|topic| &mut topic.logs) {
+            log.items.push(Item::Control(Control::LossAccepted { pipeline }));
+        }
+        harness.settle().unwrap();
+        for payer in 100..104 {
+            let before = changes(&harness).last().and_then(|it| it.1).unwrap_or(0);
+            harness.produce("t", transfer(1, payer)).unwrap();
+            assert_eq!(changes(&harness).last(), Some(&(0, Some(before + 1))), "partition {lost}");
+        }
+    }
 }

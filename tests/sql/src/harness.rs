@@ -330,7 +330,9 @@ impl Harness {
 /// The plan that brokers run: a graph is read back from its stored form, which must not change it.
 fn as_stored(plan: PhysicalPlan, limits: Limits, allows_cuts: bool) -> Result<PhysicalPlan, String> {
     let Some(graph) = plan.graph() else { return Ok(plan) };
-    let graph = Graph { limits, has_cuts: allows_cuts && graph.needs_cuts(), ..Graph::clone(graph) };
+    // With any number of partitions, so that all cases cover the sequencer.
+    let has_cuts = allows_cuts && (graph.needs_cuts() || graph.needs_sequencer_for_progress(i32::MAX));
+    let graph = Graph { limits, has_cuts, ..Graph::clone(graph) };
     let stored =
         optimize::encode(&graph).and_then(|bytes| optimize::decode(&bytes)).map_err(|error| error.to_string())?;
     if stored != graph {

@@ -106,6 +106,8 @@ pub struct Partition {
     high_watermark: AtomicI64,
     /// The first offset of the earliest open transaction; `i64::MAX` if there is none.
     first_unstable_offset: AtomicI64,
+    /// See [`Partition::first_open_producer`]; -1 for none.
+    first_open_producer: AtomicI64,
     /// Aborted transactions, whose records must not be read.
     aborted: ArcSwap<AbortedList>,
     has_aborted: AtomicBool,
@@ -180,6 +182,7 @@ impl Partition {
             state: AtomicU8::new(State::Closed as u8),
             high_watermark: AtomicI64::new(0),
             first_unstable_offset: AtomicI64::new(i64::MAX),
+            first_open_producer: AtomicI64::new(-1),
             aborted: ArcSwap::default(),
             has_aborted: AtomicBool::new(false),
             gate: TransactionGate::default(),
@@ -308,6 +311,11 @@ impl Partition {
         self.first_unstable_offset.load(Ordering::Acquire)
     }
 
+    /// The producer of the oldest open transaction.
+    pub fn first_open_producer(&self) -> Option<i64> {
+        Some(self.first_open_producer.load(Ordering::Relaxed)).filter(|id| *id >= 0)
+    }
+
     /// Publishes the open and aborted transactions. Call this before the high watermark passes
     /// their records. Returns whether more transactions have completed, in which case the caller
     /// must wake the waiters.
@@ -319,6 +327,7 @@ impl Partition {
             self.has_aborted.store(!aborted.is_empty(), Ordering::Relaxed);
             self.aborted.store(Arc::new(aborted));
         }
+        self.first_open_producer.store(producers.first_open_producer().unwrap_or(-1), Ordering::Relaxed);
         let first_unstable_offset = producers.first_unstable_offset().unwrap_or(i64::MAX);
         self.first_unstable_offset() != first_unstable_offset
             && self.first_unstable_offset.swap(first_unstable_offset, Ordering::AcqRel) < first_unstable_offset

@@ -30,7 +30,7 @@ mod timers;
 
 pub use self::error::RestoreError;
 pub use self::failure::{key_rejection, query_failure, side_diagnosis, side_header, side_state};
-pub use self::graph_stage::{Boundary, BoundaryDemand, StageMigration, StageUpgrade};
+pub use self::graph_stage::{Boundary, BoundaryDemand, CutBarrier, CutBarriers, StageMigration, StageUpgrade};
 pub use self::graph_stage::{DecodedEntry, GraphStage, RunOutcome, ScanDecoder, StageConfig};
 pub use self::local::{LocalConfig, LocalGraph, ScanInput};
 pub use self::operators::{decode_result, upsert_rank};

@@ -20,21 +20,23 @@ use crate::{Error, Pipelines};
 const NOT_APPLIED: i64 = i64::MAX;
 
 /// Commits a punctuation (a pipeline control entry, such as a watermark or a savepoint barrier) to
-/// a partition, through its leader.
-pub async fn punctuate(server: &Server, group: GroupId, control: &Control) -> Result<(), Error> {
+/// a partition, through its leader. Returns the offset of the record after it, or 0 from a leader before feature level 6.
+pub async fn punctuate(server: &Server, group: GroupId, control: &Control) -> Result<i64, Error> {
     let leader = server.leader_of(group).map_or(NO_LEADER, |observed| observed.leader);
     if leader == NO_LEADER {
         return Err(ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, "the partition has no leader").into());
     }
     if leader != server.node_id {
-        return call(server, leader, group, control).await.map(drop);
+        return call(server, leader, group, control).await.map(u64::cast_signed);
     }
     let partition = server.partition_of(group).ok_or_else(|| {
         ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, "the partition has no replica on this broker")
     })?;
     let (kind, payload) = control.encode();
     match server.shard(&partition).control(&partition, kind, payload).await {
-        ProposalOutcome::Appended { .. } | ProposalOutcome::Duplicate { .. } => Ok(()),
+        ProposalOutcome::Appended { base_offset, .. } | ProposalOutcome::Duplicate { base_offset, .. } => {
+            Ok(base_offset)
+        }
         ProposalOutcome::NotLeader => {
             Err(ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, "this broker is no longer the partition's leader")
                 .into())
@@ -78,7 +80,7 @@ async fn announce_locally(
         .find(|senders| senders.scan == entry.scan && senders.count >= entry.count);
     match known {
         Some(senders) => Ok(senders.watermark.min(NOT_APPLIED - 1)),
-        None => punctuate(server, group, &Control::SourcePartitions(entry)).await.map(|()| NOT_APPLIED),
+        None => punctuate(server, group, &Control::SourcePartitions(entry)).await.map(|_| NOT_APPLIED),
     }
 }
 
@@ -93,9 +95,12 @@ pub async fn handle_punctuation(pipelines: &Pipelines, request: &Punctuation) ->
     }
     let kind = u8::try_from(request.kind).ok().and_then(EntryKind::from_id);
     let result = match kind.map(|kind| Control::decode(kind, request.payload.clone())) {
-        Some(Ok(Some(control @ (Control::Advance(_) | Control::Barrier(_) | Control::LossAccepted { .. })))) => {
-            punctuate(server, group, &control).await.map(|()| 0)
-        }
+        Some(Ok(Some(
+            control @ (Control::Advance(_)
+            | Control::Barrier(_)
+            | Control::CutBarrier { .. }
+            | Control::LossAccepted { .. }),
+        ))) => punctuate(server, group, &control).await.map(i64::cast_unsigned),
         Some(Ok(Some(Control::SourcePartitions(entry)))) => {
             announce_locally(server, &pipelines.status_board, group, entry).await.map(i64::cast_unsigned)
         }

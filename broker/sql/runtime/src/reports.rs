@@ -2,6 +2,7 @@
 //! leader, so every node is queried.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,9 @@ use leat_node::server::Server;
 const CACHE_AGE_MAX: Duration = Duration::from_secs(1);
 const CACHE_RENEWAL_TIMEOUT: Duration = Duration::from_millis(200);
 
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+
 /// A stage's status, and the number of input records that it has not applied.
 #[derive(Debug, Clone)]
 pub struct StageReport {
@@ -34,6 +38,8 @@ pub struct StageReport {
     pub lag: i64,
     /// Whether the next record is in an open transaction.
     pub awaits_transaction: bool,
+    /// The producer of that transaction.
+    pub awaited_producer: Option<i64>,
 }
 
 /// What one node, or all of them, report about some pipelines.
@@ -172,8 +178,31 @@ fn local_report(server: &Server, topics: &PipelineTopicIds, id: OperatorId, stat
     let input = inputs(topics).find(|(stage, _)| *stage == id.stage);
     let partition = input.and_then(|(_, topic)| server.partitions.get(topic, id.partition));
     let lag = partition.as_ref().map_or(0, |partition| (partition.high_watermark() - status.next_offset).max(0));
-    let awaits_transaction = partition.is_some_and(|partition| log::is_unstable(&partition, status.next_offset));
-    StageReport { id, status, lag, awaits_transaction }
+    let blocked = partition.filter(|partition| log::is_unstable(partition, status.next_offset));
+    let awaited_producer = blocked.as_ref().and_then(|partition| partition.first_open_producer());
+    StageReport { id, status, lag, awaits_transaction: blocked.is_some(), awaited_producer }
+}
+
+/// Polls until some tasks of a pipeline have delivered the results of their inputs up to these offsets. `check` gets
+/// every other report, with the offset if the task is awaited. It can accept the task as it is, or end the wait.
+pub(crate) async fn wait_until_delivered(
+    pipelines: &Pipelines,
+    mut ends: BTreeMap<OperatorId, i64>,
+    mut check: impl FnMut(&StageReport, Option<i64>) -> ControlFlow<(), bool>,
+) -> ControlFlow<()> {
+    let started_at = Instant::now();
+    while let Some(pipeline) = ends.keys().next().map(|task| task.pipeline) {
+        for report in collect(pipelines, Some(pipeline)).await.0 {
+            let end = ends.get(&report.id).copied();
+            if end.is_some_and(|end| report.status.delivered_offset >= end) || check(&report, end)? {
+                ends.remove(&report.id);
+            }
+        }
+        if !ends.is_empty() {
+            tokio::time::sleep((started_at.elapsed() / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
+        }
+    }
+    ControlFlow::Continue(())
 }
 
 /// Handles a report request from another node.
@@ -185,7 +214,7 @@ pub fn handle_request(pipelines: &Pipelines, request: StagesRequest) -> PeerResp
 }
 
 fn to_wire(report: &StageReport, level: u32) -> ReportedStage {
-    let StageReport { id, status, lag, awaits_transaction } = report;
+    let StageReport { id, status, lag, awaits_transaction, awaited_producer } = report;
     let SourceCounts { rows, applied, late, filtered, rejected, assigned, window_late, failed } = status.counts;
     let merge_counts = status.merge_counts;
     ReportedStage {
@@ -197,6 +226,7 @@ fn to_wire(report: &StageReport, level: u32) -> ReportedStage {
         delivered_offset: status.delivered_offset,
         lag: *lag,
         awaits_transaction: *awaits_transaction,
+        awaited_producer: awaited_producer.filter(|_| level >= SQL_REVISION_LEVEL),
         row_counters: vec![rows, applied, late, filtered, rejected, assigned, window_late, failed],
         merge_counters: vec![merge_counts.rows, merge_counts.aggregated, merge_counts.closed, merge_counts.filtered],
         open_windows: status.open_windows as u64,
@@ -268,6 +298,7 @@ fn from_wire(reported: &ReportedStage) -> Option<StageReport> {
         status,
         lag: reported.lag,
         awaits_transaction: reported.awaits_transaction,
+        awaited_producer: reported.awaited_producer,
     })
 }
 

@@ -85,7 +85,7 @@ pub(super) async fn execute(
         Action::Resume(Some(name)) if catalog.has_connector(&name) => {
             boxed(connectors::resume(pipelines, &name, false, out)).await
         }
-        Action::Pause(name) => boxed(control::pause(server, catalog, name.as_deref(), out)).await,
+        Action::Pause(name) => boxed(control::pause(pipelines, catalog, name.as_deref(), out)).await,
         Action::Resume(name) => boxed(control::resume(pipelines, catalog, name.as_deref(), out)).await,
         Action::AcceptLoss(name) => boxed(accept_loss::run(server, catalog, &name, out)).await,
         Action::Upgrade(name) => boxed(upgrade::run(pipelines, catalog, &name, out)).await,

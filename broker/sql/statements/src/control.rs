@@ -9,12 +9,16 @@ use leat_node::server::Server;
 use leat_pipeline::operator::{Advance, Control};
 use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::view_topics;
+use leat_sql_runtime::boundary::{self, NoBoundary};
 use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports, punctuate};
 use leat_storage::GroupId;
 
 use super::stored::commit;
 use super::topics::require;
 use super::{Event, EventSender, Failure, ScriptError, read_your_writes};
+
+/// How long `PAUSE` waits for a pipeline to complete its cut.
+const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One pipeline, or all if `name` is `None`.
 fn selected<'a>(catalog: &'a Catalog, name: Option<&str>) -> Result<Vec<&'a CatalogEntry>, Failure> {
@@ -25,15 +29,24 @@ fn selected<'a>(catalog: &'a Catalog, name: Option<&str>) -> Result<Vec<&'a Cata
 }
 
 pub(super) async fn pause(
-    server: &Server,
+    pipelines: &Pipelines,
     catalog: &Catalog,
     name: Option<&str>,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
+    let server = &pipelines.server;
     for entry in selected(catalog, name)? {
+        let prepared = boundary::prepare_pause(pipelines, entry, CUT_TIMEOUT).await;
         // The reason for which a broker has paused it stays.
         let (reason, cause) = (entry.statement.pause_reason.clone(), entry.statement.pause_cause);
         change(server, entry, PipelinePaused { paused: true, reason, cause, ..PipelinePaused::default() }).await?;
+        if let Err(NoBoundary::Timeout(writer)) = prepared {
+            let message = format!(
+                "Until it is resumed, the rows of {} can be from different cuts: it is behind or unavailable.",
+                writer.name
+            );
+            out.send(Event::Notice(Notice::new(Code::IncompleteResult, message))).await?;
+        }
         out.send(Event::Done(format!("Pipeline {} is paused.", entry.statement.name))).await?;
     }
     Ok(())

@@ -6,6 +6,7 @@ use leat_metadata::record::StatementStored;
 use leat_metadata::{ErrorKind, Kind, RESOLUTIONS_LEVEL, SQL_REVISION_LEVEL};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
+use leat_plan::graph::Graph;
 use leat_planner::compile::{Action, Definition};
 use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::recompile;
@@ -288,6 +289,7 @@ async fn check(
 ) -> Result<(StatementStored, Vec<Notice>), Failure> {
     let mut notices = Vec::new();
     *plan = boundary::with_boundary_scans(&server.image(), catalog, &plan.with_cuts(gets_cuts(server, plan)));
+    notices.extend(boundary::unaligned_sources_notice(&server.image(), catalog, plan));
     let start_savepoint = savepoint::resolve_start(server, catalog, plan, &mut notices)?;
     check_acyclic(catalog, stored, plan)?;
     pipeline_topics::check(server, plan, side_output_prefix).await?;
@@ -302,7 +304,11 @@ async fn check(
 
 /// Whether a pipeline that is created or upgraded now has cuts.
 pub(super) fn gets_cuts(server: &Server, plan: &PhysicalPlan) -> bool {
-    server.image().level() >= SQL_REVISION_LEVEL && plan.graph().is_some_and(|graph| graph.needs_cuts())
+    let image = server.image();
+    let count = |topic: &str| image.topic(topic).map(|topic| topic.partition_count());
+    let partitions = plan.output().partitions.max(count(&plan.output().topic)).or_else(|| count(&plan.source().topic));
+    let needs_cuts = |graph: &Graph| graph.needs_cuts() || graph.needs_sequencer_for_progress(partitions.unwrap_or(1));
+    image.level() >= SQL_REVISION_LEVEL && plan.graph().is_some_and(|graph| needs_cuts(graph))
 }
 
 /// Rejects a graph that reads its own output, unless rules version 2 accepts its statement, as it

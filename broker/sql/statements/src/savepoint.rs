@@ -9,9 +9,11 @@ use leat_metadata::record::{SavepointDropped, SavepointStarted};
 use leat_metadata::{ErrorKind, Image, Kind, Record, Savepoint, StagePartition, Statement};
 use leat_operators::stage::Barrier;
 use leat_pipeline::operator::{Control, SavepointBarrier};
+use leat_plan::graph::Graph;
 use leat_plan::{PhysicalPlan, Stage, StartPosition};
 use leat_planner::compile::JOINED_SUFFIX;
 use leat_planner::notice::Notice;
+use leat_planner::optimize;
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
 use serde_json::{Value as Json, json};
@@ -24,7 +26,8 @@ use super::topics;
 use super::{Event, EventSender, Failure, ScriptError, boxed};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
-use leat_sql_runtime::{Catalog, Pipelines, boundary, inputs, punctuate};
+use leat_sql_runtime::boundary::{CommonRequest, NoBoundary, Upstream};
+use leat_sql_runtime::{Catalog, Pipelines, inputs, punctuate};
 
 /// How long a savepoint waits for the writer of a source to end its cut or transaction.
 const BOUNDARY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -202,10 +205,18 @@ async fn send_barriers(pipelines: &Pipelines, name: &str, inputs: &BarrierInputs
             image.topic_by_id(*id).is_some_and(|topic| topic.partition_count().unsigned_abs() > *count)
         })
     };
+    let graph = pending.first().and_then(|it| optimize::decode(&it.pipeline.plan).ok()).unwrap_or_default();
     if let Some(savepoint) = pending.first() {
-        boxed(send_barriers_at_boundaries(pipelines, savepoint, &partition_counts)).await;
+        boxed(send_barriers_at_boundaries(pipelines, savepoint, &graph)).await?;
     }
-    let dropped_error = || Err(Failure::new(ErrorKind::Conflict, "it was dropped in the meantime"));
+    // The stream of a lookup join may still need table rows, so the table gets its barrier once the stream is saved.
+    let [streams, tables] = graph.lookup_stages().map(|stages| {
+        BTreeSet::from_iter(stages.into_iter().filter_map(Stage::of_scan).map(|stage| u32::from(stage.to_disk())))
+    });
+    let has_unsaved_stream = |savepoint: &Savepoint| {
+        inputs.iter().any(|(part, _)| streams.contains(&part.0) && !savepoint.parts.contains_key(part))
+    };
+    let dropped_error = || Failure::new(ErrorKind::Conflict, "it was dropped in the meantime");
     let (mut deadline, mut saved) = (Instant::now() + SAVEPOINT_TIMEOUT, 0);
     let mut reason = format!(
         "the pipeline did not reach it within {} s: it is behind, stopped, or waits for an open transaction; \
@@ -214,10 +225,13 @@ async fn send_barriers(pipelines: &Pipelines, name: &str, inputs: &BarrierInputs
     );
     while Instant::now() < deadline {
         let savepoints = current_savepoints(&server.image()).unwrap_or_default();
-        let Some(first) = savepoints.first() else { return dropped_error() };
+        let Some(first) = savepoints.first() else { return Err(dropped_error()) };
         let is_graph = !first.pipeline.plan.is_empty();
         // One barrier serves all scans of a partition.
-        let unsaved = inputs.iter().filter(|(stage, _)| !first.parts.contains_key(stage));
+        let awaits_streams = has_unsaved_stream(first);
+        let is_due =
+            |part: &StagePartition| !(first.parts.contains_key(part) || (awaits_streams && tables.contains(&part.0)));
+        let unsaved = inputs.iter().filter(|(part, _)| is_due(part));
         for (topic_id, partition) in
             unsaved.map(|(_, group)| (group.topic_id, group.partition)).collect::<BTreeSet<_>>()
         {
@@ -230,16 +244,15 @@ async fn send_barriers(pipelines: &Pipelines, name: &str, inputs: &BarrierInputs
         }
         let outcome =
             wait_for_image(server, Instant::now() + BARRIER_RETRY_INTERVAL, |image| match current_savepoints(image) {
-                None => Some(dropped_error()),
+                None => Some(Err(dropped_error())),
                 Some(_) if has_new_partitions(image) => {
                     Some(Err(Failure::new(ErrorKind::Retriable, "partitions were added to a source: try again")))
                 }
-                Some(savepoints_now) => {
-                    savepoints_now.iter().all(|savepoint| savepoint.is_complete()).then_some(Ok(()))
-                }
+                Some(now) if awaits_streams && !now.iter().any(|it| has_unsaved_stream(it)) => Some(Ok(false)),
+                Some(now) => now.iter().all(|savepoint| savepoint.is_complete()).then_some(Ok(true)),
             });
-        if let Some(outcome) = outcome.await {
-            return outcome;
+        if outcome.await.transpose()? == Some(true) {
+            return Ok(());
         }
         let now_saved = saved_records(server, &savepoints).await;
         if now_saved > saved {
@@ -250,22 +263,27 @@ async fn send_barriers(pipelines: &Pipelines, name: &str, inputs: &BarrierInputs
 }
 
 /// Puts the barriers of sources with boundaries at one, since the cut of a savepoint is always written. If a writer
-/// gives none, the barriers that follow are the first.
-async fn send_barriers_at_boundaries(pipelines: &Pipelines, savepoint: &Savepoint, partitions: &BTreeMap<Uuid, u32>) {
-    let (image, pipeline) = (pipelines.server.image(), savepoint.pipeline.number);
-    let (catalog, mut by_writer) = (pipelines.catalog(&image), BTreeMap::<Uuid, Vec<_>>::new());
-    let graph = catalog.by_number(pipeline).and_then(|entry| entry.plan.as_ref()?.graph());
-    for (&topic, &inputs) in partitions.iter().filter(|_| graph.is_some_and(|it| !it.boundary_scans.is_empty())) {
-        if let Some(writer) = boundary::Writer::of(&image, &catalog, topic) {
-            let barrier = SavepointBarrier { pipeline, barrier: Barrier { savepoint: savepoint.number, inputs } };
-            by_writer.entry(writer.key).or_default().push((topic, Some(Control::Barrier(barrier))));
-        }
+/// has halted, the barriers that follow are the first.
+async fn send_barriers_at_boundaries(
+    pipelines: &Pipelines,
+    savepoint: &Savepoint,
+    graph: &Graph,
+) -> Result<(), Failure> {
+    let (image, reader) = (pipelines.server.image(), savepoint.pipeline.number);
+    let inputs = savepoint.pipeline.topics.iter().flat_map(|topics| topics.inputs()).enumerate();
+    let topics = Vec::from_iter(inputs.filter(|(scan, _)| graph.boundary_scans.contains(scan)).map(|(_, topic)| topic));
+    for topics in Upstream::new(&image, &pipelines.catalog(&image), topics.clone()).groups(topics) {
+        let request = CommonRequest { reader, topics, savepoint: Some(savepoint.number), catches_up_first: true };
+        let reason = match request.find(pipelines, BOUNDARY_TIMEOUT).await {
+            Ok(_) | Err(NoBoundary::Halted(_) | NoBoundary::NoWriter) => continue,
+            Err(NoBoundary::Timeout(writer)) => {
+                format!("{} has not completed a cut, a transaction or a snapshot", writer.name)
+            }
+            Err(NoBoundary::Unavailable(reason)) => format!("a partition of a source is unavailable: {reason}"),
+        };
+        return Err(Failure::new(ErrorKind::Retriable, format!("{reason}; try again")));
     }
-    for topics in by_writer.values() {
-        if let Err(reason) = boundary::commit_at(pipelines, topics, BOUNDARY_TIMEOUT).await {
-            tracing::info!(savepoint = savepoint.name, ?reason, "a savepoint does not wait for a boundary");
-        }
-    }
+    Ok(())
 }
 
 /// The number of records in the state topics. Saving a large state takes minutes.

@@ -15,7 +15,11 @@ TIMEOUT_S = 300
 
 DIFFERENCE = """
     CREATE MATERIALIZED VIEW difference AS SELECT a.total - b.total AS difference, b.total
-    FROM (SELECT SUM(abalance) AS total FROM pgbench_accounts) a, (SELECT SUM(bbalance) AS total FROM pgbench_branches) b"""
+    FROM (SELECT SUM(abalance) AS total FROM pgbench_accounts) a, (SELECT SUM(bbalance) AS total FROM pgbench_branches) b;
+    CREATE MATERIALIZED VIEW of_accounts AS SELECT SUM(abalance) AS total FROM pgbench_accounts;
+    CREATE MATERIALIZED VIEW of_branches AS SELECT SUM(bbalance) AS total FROM pgbench_branches;
+    CREATE MATERIALIZED VIEW of_views AS SELECT a.total - b.total AS difference, b.total FROM of_accounts a, of_branches b"""
+DIFFERENCES = ("difference", "of_views")
 ACCOUNTS = """
     CREATE TABLE accounts (id int PRIMARY KEY, balance bigint NOT NULL);
     ALTER TABLE accounts REPLICA IDENTITY FULL;
@@ -56,8 +60,8 @@ def test_the_balances_of_pgbench_never_differ(rig: Rig) -> None:
     load = [str(db.server.bin / "pgbench"), "-n", "--client=2", "--rate=100", "--time=2", db.server.dsn(db.name)]
 
     def wait_for_totals() -> None:
-        count = len(published(leat, "difference"))
-        wait_until("more totals are published", lambda: len(published(leat, "difference")) > count + 5, TIMEOUT_S)
+        counts = {view: len(published(leat, view)) for view in DIFFERENCES}
+        wait_until("more totals are published", lambda: all(len(published(leat, view)) > count + 5 for view, count in counts.items()), TIMEOUT_S)
 
     with repeating(lambda: subprocess.run(load, capture_output=True, timeout=TIMEOUT_S)):
         leat.sql(f"CREATE CONNECTION bank WITH ({db.options()})")
@@ -72,11 +76,12 @@ def test_the_balances_of_pgbench_never_differ(rig: Rig) -> None:
         # This takes several commits in Leat.
         db.execute("UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid <= 30000; UPDATE pgbench_branches SET bbalance = bbalance + 30000")
         wait_for_totals()
-        leat.sql("SAVEPOINT difference 'busy'")
+        leat.sql("SAVEPOINT difference 'busy'; SAVEPOINT of_views 'common'")
         wait_for_totals()
     [(total,)] = db.execute("SELECT sum(bbalance) FROM pgbench_branches")
-    wait_until("the last total is published", lambda: published(leat, "difference")[-1]["total"] == total, TIMEOUT_S)
-    assert {row["difference"] for row in published(leat, "difference")} == {0}, published(leat, "difference")
+    wait_until("the last total is published", lambda: all(published(leat, view)[-1]["total"] == total for view in DIFFERENCES), TIMEOUT_S)
+    for view in DIFFERENCES:
+        assert {row["difference"] for row in published(leat, view)} == {0}, published(leat, view)
 
 
 def transfer(db: Database, number: int) -> None:
@@ -90,7 +95,7 @@ def test_transfers_add_up_in_chained_views_queries_and_a_sink_smoke(rig: Rig) ->
     leat.sql(f"CREATE CONNECTION bank WITH ({db.options()})")
     create_source(leat, "accounts")
     leat.sql(f"""
-        CREATE MATERIALIZED VIEW by_part WITH (partitions=4) AS {PARTS};
+        CREATE MATERIALIZED VIEW by_part WITH (partitions=5) AS {PARTS};
         CREATE TABLE parts (part INT PRIMARY KEY NOT ENFORCED, total BIGINT, volume BIGINT) USING CONNECTION bank
         WITH ('connector'='jdbc', 'table-name'='parts', 'sink.buffer-flush.max-rows'='1');
         CREATE MATERIALIZED VIEW copied WITH (partitions=3) AS SELECT * FROM by_part WHERE part >= 0;

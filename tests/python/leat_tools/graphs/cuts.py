@@ -50,13 +50,18 @@ def _as_one_pipeline(tree: Tree) -> Tree:
     return replace(tree, form="view" if tree.form == "create" else tree.form, inputs=tuple(map(_as_one_pipeline, tree.inputs)))
 
 
-def _as_chain(tree: Tree, sources: Sequence[Source]) -> Tree:
-    """Materializes the updating inputs of the operators at the top that have only one. Two views have no common cuts."""
-    if not isinstance(tree, Node) or len(tree.inputs) > 1 or not isinstance(input := tree.inputs[0], Node):
+def _as_views(tree: Tree, sources: Sequence[Source]) -> Tree:
+    """Materializes the inputs that update, from the top down to one that does not."""
+    if not isinstance(tree, Node):
         return tree
-    if Builder("g", sources).build(input).is_append_only or not isinstance(chain := _as_chain(input, sources), Node):
-        return tree
-    return replace(tree, inputs=(replace(chain, form="create"),))
+
+    def materialized(input: Tree) -> Tree:
+        if not isinstance(input, Node) or Builder("g", sources).build(input).is_append_only:
+            return input
+        view = _as_views(input, sources)
+        return replace(view, form="create") if isinstance(view, Node) else view
+
+    return replace(tree, inputs=tuple(map(materialized, tree.inputs)))
 
 
 def _rounds(rng: Random, sources: dict[str, Source]) -> Iterator[Round]:
@@ -79,7 +84,7 @@ def _result(relation: Relation, sources: dict[str, Source], events: Round, refer
 def render(generated: Case, prefix: str, reference: Reference) -> CutScript:
     require(generated.tree.operator != WINDOW_FRAMES)
     rng, name = Random(f"cuts {generated.seed}"), f"{prefix}_out"
-    relation = Builder(prefix, generated.sources).build(_as_chain(_as_one_pipeline(generated.tree), generated.sources))
+    relation = Builder(prefix, generated.sources).build(_as_views(_as_one_pipeline(generated.tree), generated.sources))
     named = {source_name(prefix, index): source for index, source in enumerate(generated.sources)}
     sources = {name: source for name, source in named.items() if name in relation.duck_ctes}
     partitions, query = rng.randint(1, 4), f"SELECT * FROM {name};"

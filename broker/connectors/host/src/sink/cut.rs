@@ -50,9 +50,9 @@ impl<'a> Cuts<'a> {
             self.request.spawn_local(async move {
                 tokio::time::sleep_until(at).await;
                 loop {
-                    match boundary::find(&pipelines, &[topic], TIMEOUT).await {
-                        Ok(mut ends) => return ends.pop(),
-                        Err(NoBoundary::NoWriter | NoBoundary::Halted(_)) => return None,
+                    match boundary::find(&pipelines, topic, TIMEOUT).await {
+                        Ok(ends) => return Some(ends),
+                        Err(NoBoundary::NoWriter | NoBoundary::Halted(_) | NoBoundary::Unavailable(_)) => return None,
                         Err(NoBoundary::Timeout(writer)) => {
                             status.blocked(table, Some(&format!("it waits for {} to complete a cut", writer.name)));
                         }

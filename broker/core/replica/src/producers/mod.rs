@@ -257,6 +257,12 @@ impl ProducerState {
         self.0.as_ref()?.producers.get(&producer_id)?.open_transaction(producer_id)
     }
 
+    /// The producer of the oldest open transaction.
+    #[must_use]
+    pub fn first_open_producer(&self) -> Option<i64> {
+        self.0.as_ref()?.transactions.open_producer_ids().next()
+    }
+
     /// The open transactions of the producers that have one in the committed state.
     #[must_use]
     pub fn open_transactions(&self) -> Vec<OpenTransaction> {

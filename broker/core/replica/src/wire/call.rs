@@ -299,6 +299,9 @@ pub struct ReportedStage {
     /// All emissions so far are acknowledged. From feature level 6.
     #[prost(bool, tag = "44")]
     pub is_drained: bool,
+    /// The producer of the transaction at `next_offset`. From feature level 6.
+    #[prost(int64, optional, tag = "45")]
+    pub awaited_producer: Option<i64>,
 }
 
 /// The counters of one node of a graph, in the order in which the graph defines them.

@@ -53,6 +53,10 @@ impl Route {
         out.extend(targets.map(|partition| emission(partition, self.channel.encode(body))));
     }
 
+    pub(super) fn targets(&self) -> Range<i32> {
+        self.targets.clone()
+    }
+
     /// Notes that the sending stage has at least `count` partitions.
     pub(super) fn raise_senders(&mut self, count: usize) {
         self.senders = self.senders.max(count);

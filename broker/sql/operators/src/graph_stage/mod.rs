@@ -23,7 +23,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use leat_formats::schema::{Schemas, VisibleSchemas};
 use leat_formats::{Warning, WarningKind, open_records};
-use leat_plan::graph::{Graph, Limits, NodeId, StageId, StageKind};
+use leat_plan::graph::{Graph, Layout, Limits, NodeId, StageId, StageKind};
 use leat_plan::{Format, PlanError, TimestampFormat};
 use leat_protocol::records::BatchHeader;
 use leat_rows::MIN_TIMESTAMP;
@@ -32,8 +32,8 @@ use leat_state::{Export, Store};
 use leat_values::overflow;
 use leat_values::value::{Type, Value};
 
-pub use self::cuts::{Boundary, BoundaryDemand};
-use self::cuts::{Inbox, Outbox, Sequencer};
+pub use self::cuts::{Boundary, BoundaryDemand, CutBarrier, CutBarriers};
+use self::cuts::{Inbox, Outbox, Sequencer, clock_request};
 use self::dataflow::{Call, Dataflow, Rewrite};
 use self::exchange::Route;
 pub(super) use self::local_exchange::LocalMessage;
@@ -108,6 +108,9 @@ pub struct GraphStage {
     /// In a graph with cuts, for a stage that receives rows and for one that sends them.
     inbox: Option<Box<Inbox>>,
     outbox: Option<Box<Outbox>>,
+    /// The partition of the sequencer, and whether the current tick asks it for a later clock.
+    sequencer: Option<i32>,
+    is_clock_due: bool,
     is_idle: bool,
     has_short_runs: bool,
     /// What decompression has added to the current entry.
@@ -133,6 +136,8 @@ impl GraphStage {
         Ok(GraphStage {
             inbox: (config.graph.has_cuts && matches!(input, Input::Exchange(_))).then(Box::default),
             outbox: Outbox::new(&config).map(Box::new),
+            sequencer: Layout::new(&config.graph, config.output_partitions).sequencer(),
+            is_clock_due: false,
             graph: config.graph,
             input,
             dataflow,
@@ -177,18 +182,21 @@ impl GraphStage {
         &mut self.input
     }
 
-    /// Queues a tick. In an exchange stage, it only sets the clock of temporal filters. In the sequencer, it ends a cut.
+    /// Queues a tick. In an exchange stage, it concerns only temporal filters. In the sequencer, it ends a cut.
     pub fn push_tick(&mut self, elapsed_ms: i64, wall_ms: i64) {
         self.start_entry();
         match &mut self.input {
             Input::Scan(scan) => scan.push_tick(elapsed_ms, wall_ms),
+            // All partitions take their clock from the cuts.
+            Input::Exchange(_) if self.inbox.is_some() => {
+                self.is_clock_due = self.dataflow.clock_deadline().is_some_and(|deadline| deadline <= wall_ms);
+            }
             Input::Exchange(_) if self.dataflow.clock_deadline().is_some() => {
                 self.dataflow.set_clock(wall_ms);
-                self.dataflow.start_flush(self.inbox.as_ref().map_or(Flush::All, |inbox| inbox.last_flush()));
-                self.inbox.iter_mut().for_each(|inbox| inbox.push_step_end());
+                self.dataflow.start_flush(Flush::All);
             }
             Input::Exchange(_) => {}
-            Input::Sequencer(sequencer) => sequencer.push_tick(),
+            Input::Sequencer(sequencer) => sequencer.push_tick(wall_ms),
         }
     }
 
@@ -219,18 +227,45 @@ impl GraphStage {
         if let Input::Sequencer(sequencer) = &self.input { sequencer.boundary_demand() } else { None }
     }
 
-    /// Queues the changes that the sink keeps for a boundary. Returns whether it keeps any.
-    pub fn push_kept_changes(&mut self) -> bool {
-        let Some(inbox) = self.inbox.as_mut().filter(|inbox| inbox.is_partial()) else { return false };
-        inbox.end_partial();
+    /// Queues a barrier for a source stage. One that has not read its history yet has no cut to end.
+    pub fn push_cut_barrier(&mut self, barrier: CutBarrier) {
+        let takes_part = self.outbox.as_ref().is_some_and(|it| self.graph.cut_scans().contains(&it.stage()));
         self.start_entry();
-        self.dataflow.start_flush(Flush::Cut);
-        true
+        if let (Input::Scan(scan), Some(outbox)) = (&mut self.input, &mut self.outbox)
+            && takes_part
+            && scan.is_loaded()
+        {
+            outbox.set_cut_barrier(barrier);
+            scan.push_flush();
+        }
     }
 
-    /// Called when the loss of some of the pipeline's log entries is accepted.
-    pub fn accept_loss(&mut self) {
-        self.outbox.iter_mut().for_each(|outbox| outbox.forget_position());
+    /// Queues the end of the sequencer's wait for or at a barrier.
+    pub fn push_cut_release(&mut self, id: u64) {
+        if let Input::Sequencer(sequencer) = self.start_entry() {
+            sequencer.release(id);
+        }
+    }
+
+    /// How far the sequencer has come with the recent barriers.
+    pub fn cut_barriers(&self) -> Option<CutBarriers> {
+        if let Input::Sequencer(sequencer) = &self.input { Some(sequencer.cut_barriers()) } else { None }
+    }
+
+    /// Whether the sink keeps changes until a cut that ends at a boundary.
+    pub fn keeps_changes(&self) -> bool {
+        self.inbox.as_ref().is_some_and(|inbox| inbox.is_partial())
+    }
+
+    /// Queues the acceptance that some of the pipeline's log entries are lost.
+    pub fn push_accepted_loss(&mut self) {
+        self.start_entry();
+        let Some(outbox) = &mut self.outbox else { return };
+        outbox.accept_loss(self.routes.iter().flat_map(Route::targets));
+        self.inbox.iter_mut().for_each(|inbox| inbox.push_step_end());
+        if let Input::Scan(scan) = &mut self.input {
+            scan.push_flush();
+        }
     }
 
     /// The value of `NOW()` in the stage's temporal filters; `None` without one.
@@ -350,6 +385,9 @@ impl GraphStage {
 
     fn run_steps(&mut self, out: &mut Vec<Emission>) -> Result<RunOutcome, StageError> {
         let (mut bytes, mut calls) = (0, 0);
+        if std::mem::take(&mut self.is_clock_due) {
+            out.extend(self.sequencer.map(clock_request));
+        }
         while bytes < RUN_BYTES_MAX && calls < RUN_CALLS_MAX {
             let first_new = out.len();
             if let Some(call) = self.dataflow.step(&mut self.store, &mut self.side, out)? {
@@ -501,7 +539,7 @@ impl GraphStage {
     /// earlier time.
     pub fn output_watermark(&self) -> Option<i64> {
         let last = self.dataflow.vertices.last().filter(|last| last.node + 1 == self.graph.nodes.len())?;
-        let is_written = self.is_idle && self.inbox.as_ref().is_none_or(|inbox| !inbox.is_partial());
+        let is_written = self.is_idle && !self.keeps_changes();
         let is_forwarded = is_written && self.graph.sink()?.forwards_watermark;
         Some(last.output.watermark).filter(|&watermark| is_forwarded && watermark != MIN_TIMESTAMP)
     }

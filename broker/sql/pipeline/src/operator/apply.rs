@@ -19,8 +19,6 @@ pub(super) enum Paused {
     },
     /// See [`Operator::start_flush_before`].
     BeforeEntry,
-    /// The sink writes what it has kept, since the next generation may have other columns.
-    InSwitch(Switch),
 }
 
 impl Operator {
@@ -53,18 +51,8 @@ impl Operator {
                 self.flushed_offset = self.flushed_offset();
                 return Ok(NextAction::Continue);
             }
-            Entry::Control(Control::Switch(switch)) if self.is_next(*switch) && self.stage.push_kept_changes() => {
-                self.paused = Some(Paused::InSwitch(*switch));
-                return self.resume(out);
-            }
             Entry::Control(Control::Switch(switch)) => self.apply_switch(*switch),
-            Entry::Control(control @ (Control::SnapshotRequest { pipeline } | Control::LossAccepted { pipeline }))
-                if *pipeline == self.role.pipeline.number =>
-            {
-                if matches!(control, Control::LossAccepted { .. }) {
-                    self.stage.accept_loss();
-                }
-                // After a snapshot, no replay finds the acceptance again.
+            Entry::Control(Control::SnapshotRequest { pipeline }) if *pipeline == self.role.pipeline.number => {
                 self.request_snapshot();
                 NextAction::Continue
             }
@@ -72,7 +60,12 @@ impl Operator {
                 self.stage.add_senders(entry.scan.into(), entry.count as usize);
                 NextAction::Continue
             }
+            Entry::Control(Control::CutBarrier { offset, .. }) if *offset < self.next_offset => NextAction::Continue,
             Entry::Control(control) => {
+                // After a snapshot, no replay finds the acceptance again.
+                if *control == (Control::LossAccepted { pipeline: self.role.pipeline.number }) {
+                    self.request_snapshot();
+                }
                 self.stage.push_control(control);
                 self.stage.set_offset(self.next_offset);
                 self.has_rows_since_tick &= !matches!(control, Control::Tick(_));
@@ -103,16 +96,9 @@ impl Operator {
         self.advance_sequences(&out[first_new_emission..]);
         if step.is_done {
             self.paused = None;
-            match paused {
-                Paused::InEntry { end_offset } => {
-                    self.next_offset = end_offset;
-                    self.finish_entry();
-                }
-                Paused::BeforeEntry => {}
-                Paused::InSwitch(switch) => {
-                    self.finish_entry();
-                    return Ok(self.apply_switch(switch));
-                }
+            if let Paused::InEntry { end_offset } = paused {
+                self.next_offset = end_offset;
+                self.finish_entry();
             }
         }
         Ok(step.savepoint.map_or(NextAction::Continue, NextAction::Savepoint))
@@ -150,12 +136,9 @@ impl Operator {
         self.replay_cost_bytes += ENTRY_REPLAY_COST_BYTES;
     }
 
-    fn is_next(&self, switch: Switch) -> bool {
-        switch.pipeline == self.role.pipeline.number && switch.generation > self.generation
-    }
-
     fn apply_switch(&mut self, switch: Switch) -> NextAction {
-        if !self.is_next(switch) {
+        if switch.pipeline != self.role.pipeline.number || switch.generation <= self.generation || self.keeps_changes()
+        {
             return NextAction::Continue;
         }
         self.generation = switch.generation;

@@ -17,13 +17,15 @@
 //!                        | 11 snapshot request
 //!                        | 12 losses are accepted
 //!                        | 13 boundary | number u64 | for each source: scan u8 | partitions u32 | end offset i64 ...
+//!                        | 14 cut barrier | id u64 | partitions u32 | savepoint u64 | offset i64 | readers u32 | pipeline u64 ...
+//!                        | 15 end of a cut barrier | id u64
 //! snapshot  pipeline u64 | stage u8 | entry u64 | next offset i64 | part u32 | parts u32 | the next bytes of the state
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use leat_formats::schema::VisibleSchemas;
-use leat_operators::Boundary;
 use leat_operators::stage::Barrier;
+use leat_operators::{Boundary, CutBarrier};
 use leat_plan::Stage;
 use leat_protocol::records::entry::EntryKind;
 
@@ -193,6 +195,21 @@ pub enum Control {
         pipeline: u64,
         boundary: Boundary,
     },
+    /// The `readers` of this partition end a cut here, because `pipeline` reads their results. Unless `savepoint` is 0,
+    /// it is also that pipeline's barrier for it. From feature level 6, like the next.
+    CutBarrier {
+        pipeline: u64,
+        barrier: CutBarrier,
+        savepoint: u64,
+        /// Where the boundary of the topic's writer is. The entry is void if that has appended more before it.
+        offset: i64,
+        readers: Vec<u64>,
+    },
+    /// The sequencer no longer waits for or at a cut barrier.
+    CutRelease {
+        pipeline: u64,
+        id: u64,
+    },
 }
 
 /// A producer id has 20 bits for the partition.
@@ -211,6 +228,8 @@ const OP_SOURCE_PARTITIONS: u8 = 10;
 const OP_SNAPSHOT_REQUEST: u8 = 11;
 const OP_LOSS_ACCEPTED: u8 = 12;
 const OP_BOUNDARY: u8 = 13;
+const OP_CUT_BARRIER: u8 = 14;
+const OP_CUT_RELEASE: u8 = 15;
 
 fn decode_boundary(cursor: &mut Bytes) -> Result<Boundary, bytes::TryGetError> {
     let mut boundary = Boundary { number: cursor.try_get_u64()?, ..Boundary::default() };
@@ -314,6 +333,23 @@ impl Control {
                 }
                 EntryKind::Pipeline
             }
+            Control::CutBarrier { pipeline, barrier, savepoint, offset, readers } => {
+                out.put_u64(*pipeline);
+                out.put_u8(OP_CUT_BARRIER);
+                out.put_u64(barrier.id);
+                out.put_u32(barrier.partitions);
+                out.put_u64(*savepoint);
+                out.put_i64(*offset);
+                out.put_u32(readers.len() as u32);
+                readers.iter().for_each(|&reader| out.put_u64(reader));
+                EntryKind::Pipeline
+            }
+            Control::CutRelease { pipeline, id } => {
+                out.put_u64(*pipeline);
+                out.put_u8(OP_CUT_RELEASE);
+                out.put_u64(*id);
+                EntryKind::Pipeline
+            }
             Control::Snapshot(snapshot) => {
                 out.put_u64(snapshot.pipeline);
                 out.put_u8(snapshot.stage.to_disk());
@@ -381,6 +417,14 @@ impl Control {
                     OP_SNAPSHOT_REQUEST => Some(Control::SnapshotRequest { pipeline }),
                     OP_LOSS_ACCEPTED => Some(Control::LossAccepted { pipeline }),
                     OP_BOUNDARY => Some(Control::Boundary { pipeline, boundary: decode_boundary(&mut cursor)? }),
+                    OP_CUT_BARRIER => {
+                        let barrier = CutBarrier { id: cursor.try_get_u64()?, partitions: cursor.try_get_u32()? };
+                        let (savepoint, offset, count) =
+                            (cursor.try_get_u64()?, cursor.try_get_i64()?, cursor.try_get_u32()?);
+                        let readers = (0..count).map(|_| cursor.try_get_u64()).collect::<Result<_, _>>()?;
+                        Some(Control::CutBarrier { pipeline, barrier, savepoint, offset, readers })
+                    }
+                    OP_CUT_RELEASE => Some(Control::CutRelease { pipeline, id: cursor.try_get_u64()? }),
                     OP_SWITCH => Some(Control::Switch(Switch { pipeline, generation: cursor.try_get_u32()? })),
                     _ => None,
                 }
@@ -431,6 +475,21 @@ mod tests {
                 Control::Boundary { pipeline: 1, boundary: Boundary { number: 2, ends: [(3, vec![4])].into() } },
                 vec![0, 0, 0, 0, 0, 0, 0, 1, 13, 0, 0, 0, 0, 0, 0, 0, 2, 3, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4],
             ),
+            (
+                Control::CutBarrier {
+                    pipeline: 1,
+                    barrier: CutBarrier { id: 2, partitions: 3 },
+                    savepoint: 4,
+                    offset: 6,
+                    readers: vec![5],
+                },
+                [
+                    &[0, 0, 0, 0, 0, 0, 0, 1, 14, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 3][..],
+                    &[0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 5],
+                ]
+                .concat(),
+            ),
+            (Control::CutRelease { pipeline: 1, id: 2 }, vec![0, 0, 0, 0, 0, 0, 0, 1, 15, 0, 0, 0, 0, 0, 0, 0, 2]),
             (
                 Control::Tick(Tick { elapsed_ms: 1, wall_ms: 2, awaited_ms: 0 }),
                 vec![0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2],

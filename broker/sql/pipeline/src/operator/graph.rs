@@ -4,7 +4,7 @@ use bytes::Bytes;
 use leat_formats::Warning;
 use leat_formats::schema::VisibleSchemas;
 use leat_operators::stage::{Emission, MergeCounts, SourceCounts, StageError, TickDemand};
-use leat_operators::{BoundaryDemand, GraphStage, RestoreError, RunOutcome};
+use leat_operators::{BoundaryDemand, CutBarriers, GraphStage, RestoreError, RunOutcome};
 use leat_plan::Stage;
 use leat_plan::graph::{NodeCounts, NodeId};
 use leat_protocol::records::BatchHeader;
@@ -40,12 +40,8 @@ impl StageRunner for GraphRunner {
         self.stage.push_skipped(offset)
     }
 
-    fn push_kept_changes(&mut self) -> bool {
-        self.stage.push_kept_changes()
-    }
-
-    fn accept_loss(&mut self) {
-        self.stage.accept_loss();
+    fn keeps_changes(&self) -> bool {
+        self.stage.keeps_changes()
     }
 
     fn push_control(&mut self, control: &Control) {
@@ -75,6 +71,16 @@ impl StageRunner for GraphRunner {
             Control::Boundary { pipeline: number, boundary } if *number == pipeline.number => {
                 stage.push_boundary(boundary);
             }
+            Control::CutBarrier { barrier, readers, .. } if readers.contains(&pipeline.number) => {
+                stage.push_cut_barrier(*barrier);
+            }
+            Control::CutBarrier { pipeline: number, barrier, savepoint: savepoint @ 1.., .. }
+                if *number == pipeline.number =>
+            {
+                stage.push_barrier(*savepoint, barrier.partitions);
+            }
+            Control::CutRelease { pipeline: number, id } if *number == pipeline.number => stage.push_cut_release(*id),
+            Control::LossAccepted { pipeline: number } if *number == pipeline.number => stage.push_accepted_loss(),
             _ => {}
         }
     }
@@ -148,6 +154,10 @@ impl StageRunner for GraphRunner {
 
     fn boundary_demand(&self) -> Option<BoundaryDemand> {
         self.stage.boundary_demand()
+    }
+
+    fn cut_barriers(&self) -> Option<CutBarriers> {
+        self.stage.cut_barriers()
     }
 
     fn next_trigger(&self) -> Option<i64> {

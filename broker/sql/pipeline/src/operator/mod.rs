@@ -38,8 +38,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use leat_operators::BoundaryDemand;
 use leat_operators::stage::{Emission, Target};
+use leat_operators::{BoundaryDemand, CutBarriers};
 use leat_plan::{PlanError, Stage};
 pub use leat_state::Backend;
 use leat_state::Store;
@@ -184,6 +184,16 @@ impl Operator {
     /// What a sequencer needs to write further results.
     pub fn boundary_demand(&self) -> Option<BoundaryDemand> {
         self.stage.boundary_demand()
+    }
+
+    /// How far a sequencer has come with the recent cut barriers.
+    pub fn cut_barriers(&self) -> Option<CutBarriers> {
+        self.stage.cut_barriers()
+    }
+
+    /// Whether the sink keeps changes for a boundary. They have the columns of this generation, so it ignores a switch.
+    pub fn keeps_changes(&self) -> bool {
+        self.stage.keeps_changes()
     }
 
     /// Called after a restart, once all existing entries have been applied.

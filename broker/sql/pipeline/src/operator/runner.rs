@@ -7,7 +7,7 @@ use bytes::Bytes;
 use leat_formats::Warning;
 use leat_formats::schema::VisibleSchemas;
 use leat_operators::stage::{Emission, MergeCounts, SourceCounts, TickDemand};
-use leat_operators::{BoundaryDemand, RestoreError};
+use leat_operators::{BoundaryDemand, CutBarriers, RestoreError};
 use leat_plan::graph::{NodeCounts, NodeId};
 use leat_protocol::records::BatchHeader;
 use leat_state::Store;
@@ -39,11 +39,6 @@ pub trait StageRunner: Debug + Send {
     fn push_skipped(&mut self, _offset: i64) -> bool {
         false
     }
-    /// Queues the results that wait for a boundary. Returns whether there are any.
-    fn push_kept_changes(&mut self) -> bool {
-        false
-    }
-    fn accept_loss(&mut self) {}
     /// Queues a control entry, if it concerns this stage.
     fn push_control(&mut self, _control: &Control) {}
     fn push_advance(&mut self, _watermark: i64) {}
@@ -97,6 +92,12 @@ pub trait StageRunner: Debug + Send {
     }
     fn boundary_demand(&self) -> Option<BoundaryDemand> {
         None
+    }
+    fn cut_barriers(&self) -> Option<CutBarriers> {
+        None
+    }
+    fn keeps_changes(&self) -> bool {
+        false
     }
     fn next_trigger(&self) -> Option<i64> {
         None

@@ -85,11 +85,12 @@ pub struct Graph {
     #[serde(default, skip_serializing_if = "Limits::is_default")]
     pub limits: Limits,
     /// All stages apply the same cuts of the sources, and the sink writes the net changes of each. The pipeline
-    /// has a [sequencer](Graph::sequencer) for that. From feature level 6.
+    /// has a [sequencer](Graph::sequencer) for that. Its readers can use them only if it [`Graph::has_boundaries`].
+    /// From feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_cuts: bool,
-    /// The source stages of a graph with cuts whose topics have a writer with boundaries. Results are written only
-    /// for a cut that ends at those.
+    /// The source stages of a graph with cuts whose topics have a writer with boundaries, or derive from one topic.
+    /// Results are written only for a cut that ends at their boundaries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub boundary_scans: Vec<StageId>,
     /// A condition of a join or of `HAVING` that fails rejects its row, instead of counting as false.
@@ -106,6 +107,9 @@ pub struct Graph {
     #[serde(skip)]
     pub join_filters: Vec<JoinFilter>,
 }
+
+/// Up to this many partitions, sending something to each of them is cheap.
+pub const BROADCAST_TARGETS_MAX: i32 = 4;
 
 /// What a stage reads, and so on how many partitions it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,10 +166,23 @@ impl Graph {
         writes_upserts && !self.is_lowered && self.stages.len() > 1 && self.is_changing(self.nodes.len() - 1)
     }
 
+    /// Whether each sender would broadcast its watermarks to so many partitions that a sequencer is cheaper. A source
+    /// can simply send them less often if they only go on to the output.
+    pub fn needs_sequencer_for_progress(&self, output_partitions: i32) -> bool {
+        let broadcasts = |(id, node): (NodeId, &Node)| {
+            let follows_exchange =
+                |&input: &NodeId| !matches!(self.stages[self.nodes[input].stage], StageKind::Source(_));
+            matches!(node.kind, NodeKind::Exchange(_))
+                && self.stages[node.stage] == StageKind::Keyed
+                && self.needs_watermark(id)
+                && (self.is_watermark_awaited(id) || node.inputs.iter().any(follows_exchange))
+        };
+        output_partitions > BROADCAST_TARGETS_MAX && !self.is_lowered && self.nodes.iter().enumerate().any(broadcasts)
+    }
+
     /// Whether the pipeline gives boundaries to the readers of its output, and can wait for those of its sources.
-    /// The stream of a lookup join waits for the sequencer, which a boundary would stop.
     pub fn has_boundaries(&self) -> bool {
-        self.has_cuts && !self.nodes.iter().any(|node| node.kind.is_lookup())
+        self.has_cuts && self.needs_cuts()
     }
 
     /// The stage that decides the cuts. It has no nodes, and its id follows those of the others.

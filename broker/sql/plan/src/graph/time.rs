@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Graph, JoinMode, Lookup, NodeId, NodeKind, Phase, RankMode, StageId, Temporal};
+use super::{Graph, JoinMode, Lookup, NodeId, NodeKind, Phase, RankMode, StageId, StageKind, Temporal};
 use crate::Window;
 use crate::window::Slicer;
 
@@ -123,6 +123,14 @@ impl Graph {
     /// Whether a node's output leads to the table of a lookup or temporal join.
     pub fn feeds_table(&self, id: NodeId) -> bool {
         self.reaches(NodeKind::is_table_input)[id]
+    }
+
+    /// The source stages that boundaries and cut barriers apply to. The table of a lookup join must never be behind
+    /// its stream, so nothing holds it back.
+    pub fn cut_scans(&self) -> Vec<StageId> {
+        let feeds_lookup = self.reaches(|kind, port| kind.is_lookup() && kind.is_table_input(port));
+        let is_cut = |stage: &StageId| matches!(self.stages[*stage], StageKind::Source(scan) if !feeds_lookup[scan]);
+        (0..self.stages.len()).filter(is_cut).collect()
     }
 
     /// For a graph that [awaits its upstream](super::Limits::awaits_upstream): the source stages with the streams of its

@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use leat_node::server::Server;
+use leat_operators::CutBarriers;
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedRwLockWriteGuard, RwLock, watch};
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, watch};
 
 use crate::Error;
 use crate::query::unavailable;
@@ -36,6 +37,33 @@ struct Shared {
     has_ended: AtomicBool,
     /// It is open only because the writer cannot complete its unit.
     is_halted: AtomicBool,
+    /// A request of [`Moment::BeforePause`] has passed.
+    is_pausing: AtomicBool,
+    /// A sequencer's cut barriers, and those for which there is a request.
+    barriers: watch::Sender<CutBarriers>,
+    awaited_barriers: watch::Sender<BTreeSet<u64>>,
+}
+
+/// Between which two units a request passes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Moment {
+    Next,
+    /// The same, and the sequencer then waits for its pause.
+    BeforePause,
+    /// After the cut of the barrier with this id.
+    AtBarrier(u64),
+}
+
+/// Keeps a cut barrier from being released.
+struct BarrierRequest {
+    gate: Arc<Shared>,
+    id: u64,
+}
+
+/// Keeps a writer between two units.
+pub(super) struct Passage {
+    gate: Arc<Shared>,
+    hold: Option<(OwnedRwLockReadGuard<BTreeSet<Uuid>>, Option<BarrierRequest>)>,
 }
 
 /// Counts a request until it ends or is dropped.
@@ -44,11 +72,18 @@ struct Request<'a>(&'a watch::Sender<usize>);
 impl Gates {
     /// The gate starts closed.
     pub fn register(&self, topics: impl IntoIterator<Item = Uuid>, group: GroupId, leader_epoch: i32) -> Gate {
-        let (lock, requests, has_ended) = (Arc::<RwLock<_>>::default(), watch::Sender::new(0), AtomicBool::new(false));
-        let is_halted = AtomicBool::new(false);
-        let closure = lock.clone().try_write_owned().ok();
-        let (shared, mut gates) =
-            (Arc::new(Shared { lock, requests, group, leader_epoch, has_ended, is_halted }), self.0.lock());
+        let shared = Arc::new(Shared {
+            lock: Arc::default(),
+            requests: watch::Sender::default(),
+            group,
+            leader_epoch,
+            has_ended: AtomicBool::default(),
+            is_halted: AtomicBool::default(),
+            is_pausing: AtomicBool::default(),
+            barriers: watch::Sender::default(),
+            awaited_barriers: watch::Sender::default(),
+        });
+        let (closure, mut gates) = (shared.lock.clone().try_write_owned().ok(), self.0.lock());
         gates.retain(|_, gate| gate.strong_count() > 0);
         gates.extend(topics.into_iter().map(|topic| (topic, Arc::downgrade(&shared))));
         Gate { shared, closure }
@@ -58,35 +93,55 @@ impl Gates {
         self.0.lock().get(topic).is_some_and(|gate| gate.strong_count() > 0)
     }
 
-    /// Runs `work` while the writer of some topics is between two units. Returns `None` if it has halted within one.
-    pub(super) async fn pass<T>(
-        &self,
-        server: &Server,
-        topics: &[Uuid],
-        work: impl Future<Output = Result<T, Error>>,
-    ) -> Result<Option<T>, Error> {
-        let moved = || unavailable("its writer is starting or has moved");
+    /// Waits until the writer of some topics is between two units. Returns `None` if it has halted within one.
+    pub(super) async fn pass(&self, topics: &[Uuid], moment: Moment) -> Result<Option<Passage>, Error> {
         let gates = topics.iter().map(|topic| self.0.lock().get(topic)?.upgrade()).collect::<Option<Vec<_>>>();
         let gates = gates.ok_or_else(moved)?;
         let gate = gates.first().filter(|first| gates.iter().all(|it| Arc::ptr_eq(it, first))).ok_or_else(moved)?;
+        let barrier = if let Moment::AtBarrier(id) = moment { Some(BarrierRequest::new(gate, id).await) } else { None };
+        let check_barrier = || match &barrier {
+            Some(request) if gate.barriers.borrow().reached != Some(request.id) => {
+                Err(unavailable("its writer has not ended a cut at the barrier"))
+            }
+            _ => Ok(()),
+        };
+        check_barrier()?;
         let request = Request::new(&gate.requests);
-        let passage = gate.lock.read().await;
+        let guard = gate.lock.clone().read_owned().await;
         drop(request);
-        let check = || if gate.has_ended.load(Ordering::SeqCst) { Err(moved()) } else { Ok(()) };
-        check()?;
+        gate.check_running()?;
         if gate.is_halted.load(Ordering::SeqCst) {
             return Ok(None);
         }
-        if !topics.iter().all(|topic| passage.contains(topic)) {
+        if !topics.iter().all(|topic| guard.contains(topic)) {
             return Err(unavailable("its snapshot is not complete"));
         }
-        let result = work.await?;
-        // A successor, here or on another broker, does not know of this gate.
-        check()?;
-        drop(passage);
-        server.local_read_index(gate.group).await?;
-        server.partition_of(gate.group).filter(|it| it.leader_epoch() == gate.leader_epoch).ok_or_else(moved)?;
-        Ok(Some(result))
+        // Its release may have been committed before the request arrived.
+        check_barrier()?;
+        gate.is_pausing.fetch_or(moment == Moment::BeforePause, Ordering::SeqCst);
+        Ok(Some(Passage { gate: gate.clone(), hold: Some((guard, barrier)) }))
+    }
+}
+
+fn moved() -> Error {
+    unavailable("its writer is starting or has moved")
+}
+
+impl Shared {
+    fn check_running(&self) -> Result<(), Error> {
+        if self.has_ended.load(Ordering::SeqCst) { Err(moved()) } else { Ok(()) }
+    }
+}
+
+impl Passage {
+    /// Checks that nothing was written up to this call: a successor, here or on another broker, does not know of this
+    /// gate. Unless `keeps_holding`, the writer continues meanwhile.
+    pub(super) async fn confirm(&mut self, server: &Server, keeps_holding: bool) -> Result<(), Error> {
+        self.gate.check_running()?;
+        self.hold.take_if(|_| !keeps_holding);
+        server.local_read_index(self.gate.group).await?;
+        let partition = server.partition_of(self.gate.group);
+        partition.filter(|it| it.leader_epoch() == self.gate.leader_epoch).map(drop).ok_or_else(moved)
     }
 }
 
@@ -116,6 +171,30 @@ impl Gate {
         self.shared.leader_epoch
     }
 
+    /// Whether a request has passed since the last call that precedes a pause.
+    pub(crate) fn take_pausing(&self) -> bool {
+        self.shared.is_pausing.swap(false, Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_barriers(&self, barriers: CutBarriers) {
+        self.shared.barriers.send_if_modified(|current| std::mem::replace(current, barriers) != *current);
+    }
+
+    /// The pending barriers for which there is no request.
+    pub(crate) fn unused_barriers(&self) -> Vec<u64> {
+        let (mut pending, awaited) =
+            (self.shared.barriers.borrow().pending.clone(), self.shared.awaited_barriers.borrow());
+        pending.retain(|id| !awaited.contains(id));
+        pending
+    }
+
+    /// Waits until there are [`Gate::unused_barriers`].
+    pub(crate) async fn wait_for_unused_barrier(&self) {
+        let (pending, mut awaited) =
+            (self.shared.barriers.borrow().pending.clone(), self.shared.awaited_barriers.subscribe());
+        let _ = awaited.wait_for(|awaited| pending.iter().any(|id| !awaited.contains(id))).await;
+    }
+
     pub(crate) fn has_requests(&self) -> bool {
         *self.shared.requests.borrow() > 0
     }
@@ -130,6 +209,7 @@ impl Gate {
 impl Drop for Gate {
     fn drop(&mut self) {
         self.shared.has_ended.store(true, Ordering::SeqCst);
+        self.shared.barriers.send_replace(CutBarriers::default());
     }
 }
 
@@ -143,5 +223,24 @@ impl Request<'_> {
 impl Drop for Request<'_> {
     fn drop(&mut self) {
         self.0.send_modify(|count| *count -= 1);
+    }
+}
+
+impl BarrierRequest {
+    /// Waits until the barrier is reached, or no longer can be.
+    async fn new(gate: &Arc<Shared>, id: u64) -> BarrierRequest {
+        gate.awaited_barriers.send_modify(|awaited| _ = awaited.insert(id));
+        let request = BarrierRequest { gate: gate.clone(), id };
+        let is_decided = |it: &CutBarriers| {
+            it.reached == Some(id) || it.ended.contains(&id) || gate.has_ended.load(Ordering::SeqCst)
+        };
+        let _ = gate.barriers.subscribe().wait_for(is_decided).await;
+        request
+    }
+}
+
+impl Drop for BarrierRequest {
+    fn drop(&mut self) {
+        self.gate.awaited_barriers.send_modify(|awaited| _ = awaited.remove(&self.id));
     }
 }

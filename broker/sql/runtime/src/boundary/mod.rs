@@ -6,22 +6,26 @@
 //! ```
 //! Nothing of this is stored, and a writer whose boundaries nobody requests does no work for them.
 
+mod common;
 mod gate;
 mod request;
+mod upstream;
 
 use std::time::{Duration, Instant};
 
 use leat_connector_api::descriptors::{Descriptor, Role};
 use leat_metadata::{CONNECTOR_STATE_TOPIC, ConnectorState, Image, Statement};
 use leat_pipeline::operator::Control;
-use leat_plan::PhysicalPlan;
 use leat_plan::graph::Graph;
 use leat_protocol::Uuid;
 use leat_sql_catalog::{Catalog, CatalogEntry};
 use leat_storage::GroupId;
 
+pub use self::common::CommonRequest;
+use self::gate::Moment;
 pub use self::gate::{Gate, Gates};
-pub(crate) use self::request::{BoundaryRequest, current_ends};
+pub(crate) use self::request::BoundaryRequest;
+pub use self::upstream::{Upstream, unaligned_sources_notice, with_boundary_scans};
 use crate::Pipelines;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
@@ -35,7 +39,7 @@ pub type Ends = Vec<i64>;
 /// What writes a topic in units.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Writer {
-    /// Such as `pipeline totals`.
+    /// Such as `pipeline totals`. If a projection is paused or has stopped, this names it.
     pub name: String,
     /// Topics with the same key have common boundaries.
     pub key: Uuid,
@@ -43,7 +47,9 @@ pub struct Writer {
     pipeline: Option<u64>,
     /// The partition whose leader has the gate.
     group: Option<GroupId>,
+    /// It or a projection is paused, and whether that is a pipeline, which may have stopped within a unit.
     is_paused: bool,
+    has_paused_projection: bool,
     /// The topic that it writes, and the projections from there to the requested one.
     topic: Uuid,
     projections: Vec<Projection>,
@@ -66,6 +72,8 @@ pub enum NoBoundary {
     Halted(Writer),
     /// It is behind, failing over, or within a large unit.
     Timeout(Writer),
+    /// A partition of a topic without such a writer is unavailable, for this reason.
+    Unavailable(String),
 }
 
 impl Writer {
@@ -77,8 +85,8 @@ impl Writer {
                 let writer = Writer { projections, ..writer };
                 return Some(paused.map_or(writer.clone(), |it: &Statement| Writer {
                     name: format!("pipeline {}", it.name),
-                    pipeline: Some(it.number),
                     is_paused: true,
+                    has_paused_projection: true,
                     ..writer
                 }));
             }
@@ -108,6 +116,7 @@ impl Writer {
                 pipeline: None,
                 group: image.topic(CONNECTOR_STATE_TOPIC).map(|state| GroupId { topic_id: state.id, partition }),
                 is_paused: connector.state() != ConnectorState::Running,
+                has_paused_projection: false,
                 topic,
                 projections: Vec::new(),
             });
@@ -120,19 +129,15 @@ impl Writer {
             pipeline: Some(entry.statement.number),
             group: partials.map(|it| GroupId { topic_id: it.id, partition: it.partition_count() - 1 }),
             is_paused: entry.statement.paused,
+            has_paused_projection: false,
             topic,
             projections: Vec::new(),
         })
     }
 
-    /// Whether other topics can have its key, and await a snapshot.
-    pub(crate) fn is_connection(&self) -> bool {
-        self.key != self.topic
-    }
-
     /// Whether the units are the cuts of a pipeline, or a projection is paused.
     pub fn is_pipeline(&self) -> bool {
-        self.pipeline.is_some()
+        self.pipeline.is_some() || self.has_paused_projection
     }
 }
 
@@ -142,27 +147,31 @@ fn sole_pipeline(catalog: &Catalog, topic: Uuid) -> Option<(&CatalogEntry, &Grap
     Some((entry, entry.plan.as_ref()?.graph()?))
 }
 
-/// A new pipeline's plan, which waits for the boundaries of all sources that have them.
-pub fn with_boundary_scans(image: &Image, catalog: &Catalog, plan: &PhysicalPlan) -> PhysicalPlan {
-    let has_writer = |name: &str| image.topic(name).is_some_and(|topic| Writer::of(image, catalog, topic.id).is_some());
-    let scans = plan.sources().enumerate().filter(|(_, source)| has_writer(&source.topic));
-    plan.with_boundary_scans(scans.map(|(scan, _)| scan).collect())
+/// The ends of a topic at a boundary. They include everything that was acknowledged before the call.
+/// Like all functions that request a boundary, this may compile statements, which needs [`crate::PLANNER_STACK_BYTES`].
+pub async fn find(pipelines: &Pipelines, topic: Uuid, timeout: Duration) -> Result<Ends, NoBoundary> {
+    let ends = request(pipelines, &[(topic, None)], Moment::Next, Instant::now() + timeout).await?;
+    Ok(ends.into_iter().next().unwrap_or_default())
 }
 
-/// The ends of topics that have one writer. They include everything that was acknowledged before the call.
-/// This may compile statements, which needs [`crate::PLANNER_STACK_BYTES`].
-pub async fn find(pipelines: &Pipelines, topics: &[Uuid], timeout: Duration) -> Result<Vec<Ends>, NoBoundary> {
-    commit_at(pipelines, &Vec::from_iter(topics.iter().map(|&topic| (topic, None))), timeout).await
+/// Lets a pipeline with boundaries complete its cut, and keeps it from writing another for a few seconds, in which the
+/// caller pauses it.
+pub async fn prepare_pause(pipelines: &Pipelines, entry: &CatalogEntry, timeout: Duration) -> Result<(), NoBoundary> {
+    let has_boundaries = entry.plan.as_ref().and_then(|plan| plan.graph()).is_some_and(|it| it.has_boundaries());
+    let topics = entry.statement.topics.as_ref().filter(|_| has_boundaries).ok_or(NoBoundary::NoWriter)?;
+    request(pipelines, &[(topics.output, None)], Moment::BeforePause, Instant::now() + timeout).await.map(drop)
 }
 
-/// Like [`find`], and commits a punctuation to all partitions of a topic, exactly at the boundary. After an error,
-/// some of them may have it.
-pub async fn commit_at(
+/// The ends of topics that have one writer. Each punctuation is committed to all partitions of its topic, exactly at the
+/// boundary. After an error, some of them may have it.
+async fn request(
     pipelines: &Pipelines,
     topics: &[(Uuid, Option<Control>)],
-    timeout: Duration,
+    moment: Moment,
+    deadline: Instant,
 ) -> Result<Vec<Ends>, NoBoundary> {
-    let deadline = Instant::now() + timeout;
+    // A second attempt would put a barrier at another boundary in some partitions.
+    let is_repeatable = !matches!(moment, Moment::AtBarrier(_)) && topics.iter().all(|(_, control)| control.is_none());
     loop {
         let image = pipelines.server.image();
         let catalog = pipelines.catalog(&image);
@@ -174,13 +183,18 @@ pub async fn commit_at(
         if writer.is_paused && writer.is_pipeline() {
             return Err(NoBoundary::Halted(writer));
         }
-        let request =
-            BoundaryRequest::new(writers.iter().zip(topics.iter().map(|(_, it)| it)), writer.pipeline, deadline);
+        let requested = writers.iter().zip(topics.iter().map(|(_, it)| it));
+        let request = BoundaryRequest::new(requested, writer.pipeline, moment, deadline);
         match request.send(pipelines, writer.group, deadline).await {
-            Ok(Some(ends)) => return Ok(ends),
-            Ok(None) => return Err(NoBoundary::Halted(writer)),
+            Ok(Ok(ends)) => return Ok(ends),
+            Ok(Err(stopped)) => {
+                let name = catalog.by_number(stopped).map(|entry| format!("pipeline {}", entry.statement.name));
+                return Err(NoBoundary::Halted(Writer { name: name.unwrap_or(writer.name), ..writer }));
+            }
             Err(_) if writer.is_paused => return Err(NoBoundary::Halted(writer)),
-            Err(_) if Instant::now() + RETRY_BACKOFF < deadline => tokio::time::sleep(RETRY_BACKOFF).await,
+            Err(_) if is_repeatable && Instant::now() + RETRY_BACKOFF < deadline => {
+                tokio::time::sleep(RETRY_BACKOFF).await
+            }
             Err(error) => {
                 tracing::debug!(writer = writer.name, %error, "could not get a boundary");
                 return Err(NoBoundary::Timeout(writer));

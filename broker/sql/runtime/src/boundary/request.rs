@@ -1,22 +1,22 @@
 //! The request for a boundary, and how the writer's broker serves it.
 
-use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use leat_node::partition::NO_LEADER;
 use leat_node::server::Server;
-use leat_pipeline::operator::Control;
+use leat_pipeline::operator::{Control, OperatorId};
 use leat_plan::Stage;
 use leat_protocol::Uuid;
 use leat_protocol::records::entry::EntryKind;
 use leat_storage::GroupId;
 use prost::Message;
 
+use super::gate::Moment;
 use super::{Ends, Projection, Writer};
 use crate::query::{self, unavailable};
-use crate::task::poll_interval;
 use crate::{Error, Pipelines, StageReport, punctuate, reports};
 
 /// The longest that a request keeps a writer waiting, whatever its own timeout.
@@ -31,6 +31,11 @@ pub(crate) struct BoundaryRequest {
     pipeline: Option<u64>,
     #[prost(uint64, tag = "3")]
     timeout_ms: u64,
+    /// These two are the [`Moment`].
+    #[prost(uint64, optional, tag = "4")]
+    cut_barrier: Option<u64>,
+    #[prost(bool, tag = "5")]
+    precedes_pause: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -55,12 +60,17 @@ struct RequestedProjection {
     partials: Option<Vec<u8>>,
 }
 
-/// It has no topics if the pipeline has stopped.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct BoundaryResponse {
     #[prost(message, repeated, tag = "1")]
     topics: Vec<TopicEnds>,
+    /// In place of them: the number of a pipeline that has stopped.
+    #[prost(uint64, optional, tag = "2")]
+    stopped: Option<u64>,
 }
+
+/// The ends, or the number of a pipeline that has stopped.
+pub(super) type Outcome<T> = Result<T, u64>;
 
 #[derive(Clone, PartialEq, Message)]
 struct TopicEnds {
@@ -73,6 +83,7 @@ impl BoundaryRequest {
     pub(super) fn new<'a>(
         topics: impl Iterator<Item = (&'a Writer, &'a Option<Control>)>,
         pipeline: Option<u64>,
+        moment: Moment,
         deadline: Instant,
     ) -> BoundaryRequest {
         let projection = |it: &Projection| RequestedProjection {
@@ -86,16 +97,18 @@ impl BoundaryRequest {
             projections: writer.projections.iter().map(projection).collect(),
         };
         let timeout_ms = deadline.saturating_duration_since(Instant::now()).min(TIMEOUT_MAX).as_millis() as u64;
-        BoundaryRequest { topics: topics.map(topic).collect(), pipeline, timeout_ms }
+        let cut_barrier = if let Moment::AtBarrier(id) = moment { Some(id) } else { None };
+        let precedes_pause = moment == Moment::BeforePause;
+        BoundaryRequest { topics: topics.map(topic).collect(), pipeline, timeout_ms, cut_barrier, precedes_pause }
     }
 
-    /// Makes one attempt at the leader of a partition. Returns `None` if the pipeline has stopped.
+    /// Makes one attempt at the leader of a partition.
     pub(super) async fn send(
         self,
         pipelines: &Pipelines,
         group: Option<GroupId>,
         deadline: Instant,
-    ) -> Result<Option<Vec<Ends>>, Error> {
+    ) -> Result<Outcome<Vec<Ends>>, Error> {
         let server = &pipelines.server;
         let response = match group.and_then(|group| server.leader_of(group)).map_or(NO_LEADER, |it| it.leader) {
             NO_LEADER => return Err(unavailable("its writer has no leader")),
@@ -105,89 +118,114 @@ impl BoundaryRequest {
                 tokio::time::timeout_at(deadline.into(), response).await.map_err(|_| timed_out())??
             }
         };
-        Ok(Some(Vec::from_iter(response.topics.into_iter().map(|it| it.offsets))).filter(|it| !it.is_empty()))
+        Ok(response.stopped.map_or_else(|| Ok(response.topics.into_iter().map(|it| it.offsets).collect()), Err))
     }
 
     pub(crate) async fn serve(&self, pipelines: &Pipelines) -> Result<BoundaryResponse, Error> {
         let (server, timeout) = (&pipelines.server, Duration::from_millis(self.timeout_ms).min(TIMEOUT_MAX));
         let ids = Vec::from_iter(self.topics.iter().map(|topic| uuid(&topic.id)));
-        let has_stopped = self.pipeline.is_some_and(|pipeline| pipelines.status_board.has_stopped(pipeline));
-        if has_stopped && !ids.iter().any(|id| pipelines.gates.contains(id)) {
-            return Ok(BoundaryResponse::default());
+        let stopped = self.pipeline.filter(|&pipeline| pipelines.status_board.has_stopped(pipeline));
+        if stopped.is_some() && !ids.iter().any(|id| pipelines.gates.contains(id)) {
+            return Ok(BoundaryResponse { topics: Vec::new(), stopped });
         }
+        let next = if self.precedes_pause { Moment::BeforePause } else { Moment::Next };
         let read = async {
             // Projections with a backlog catch up first, while the writer continues. If they cannot, it waits for them.
-            let projected = self.topics.iter().filter(|topic| !topic.projections.is_empty());
+            // The request for a barrier has to arrive before that.
+            let projected = self.topics.iter().filter(|it| !it.projections.is_empty() && self.cut_barrier.is_none());
             let catch_up = try_join_all(projected.map(|topic| topic.ends(pipelines, false)));
             if let Ok(ends) = tokio::time::timeout(timeout / 2, catch_up).await
-                && ends?.contains(&None)
+                && let Some(stopped) = ends?.into_iter().find_map(Result::err)
             {
-                return Ok(None);
+                return Ok(Err(stopped));
             }
-            let read = try_join_all(self.topics.iter().map(|topic| topic.ends(pipelines, true)));
-            let topics = pipelines.gates.pass(server, &ids, read).await?;
-            Ok::<_, Error>(topics.and_then(|topics| topics.into_iter().collect::<Option<Vec<Ends>>>()))
+            let Some(mut passage) =
+                pipelines.gates.pass(&ids, self.cut_barrier.map_or(next, Moment::AtBarrier)).await?
+            else {
+                return Ok(Err(self.pipeline.unwrap_or_default()));
+            };
+            let ends = try_join_all(self.topics.iter().map(|topic| topic.ends(pipelines, true))).await?;
+            let ends = ends.into_iter().collect::<Outcome<Vec<Ends>>>();
+            passage.confirm(server, self.topics.iter().any(|topic| topic.punctuation.is_some())).await?;
+            try_join_all(
+                self.topics.iter().zip(ends.iter().flatten()).map(|(topic, ends)| topic.punctuate(server, ends)),
+            )
+            .await?;
+            Ok::<_, Error>(ends)
         };
-        let topics = tokio::time::timeout(timeout, read).await.map_err(|_| timed_out())??;
-        Ok(BoundaryResponse { topics: topics.into_iter().flatten().map(|offsets| TopicEnds { offsets }).collect() })
+        let outcome = tokio::time::timeout(timeout, read).await.map_err(|_| timed_out())??;
+        let stopped = outcome.as_ref().err().copied();
+        Ok(BoundaryResponse {
+            topics: outcome.into_iter().flatten().map(|offsets| TopicEnds { offsets }).collect(),
+            stopped,
+        })
     }
 }
 
 impl RequestedTopic {
-    fn barrier(&self) -> Option<Control> {
-        let control = Control::decode(EntryKind::Pipeline, self.punctuation.clone()?).ok()?;
-        control.filter(|control| matches!(control, Control::Barrier(_)))
+    /// Commits the barrier, if there is one, at these ends.
+    async fn punctuate(&self, server: &Server, ends: &[i64]) -> Result<(), Error> {
+        let control =
+            self.punctuation.clone().and_then(|payload| Control::decode(EntryKind::Pipeline, payload).ok()?);
+        let Some(barrier @ (Control::Barrier(_) | Control::CutBarrier { .. })) = control else { return Ok(()) };
+        let topic_id = uuid(self.projections.last().map_or(&self.id, |projection| &projection.output));
+        let commit = async |(partition, &end): (i32, &i64)| {
+            let mut barrier = barrier.clone();
+            if let Control::CutBarrier { offset, .. } = &mut barrier {
+                *offset = end;
+            }
+            let offset = punctuate(server, GroupId { topic_id, partition }, &barrier).await?;
+            if offset == end { Ok(()) } else { Err(unavailable("records were appended before its barrier")) }
+        };
+        try_join_all((0..).zip(ends).map(commit)).await.map(drop)
     }
 
-    /// Returns `None` if a projection has stopped.
-    async fn ends(&self, pipelines: &Pipelines, has_passed: bool) -> Result<Option<Ends>, Error> {
+    async fn ends(&self, pipelines: &Pipelines, has_passed: bool) -> Result<Outcome<Ends>, Error> {
         let mut topic = &self.id;
         for projection in &self.projections {
             let exchange = projection.partials.as_ref().map(|partials| (Stage::Merge, partials));
             for (stage, input) in [(Stage::Source, topic)].into_iter().chain(exchange) {
-                let ends = current_ends(&pipelines.server, uuid(input), None).await?;
-                if !projection.wait_until_delivered(pipelines, stage, &ends, has_passed).await {
-                    return Ok(None);
+                if catch_up(pipelines, (projection.pipeline, stage), uuid(input), has_passed).await?.is_break() {
+                    return Ok(Err(projection.pipeline));
                 }
             }
             topic = &projection.output;
         }
-        current_ends(&pipelines.server, uuid(topic), self.barrier().filter(|_| has_passed).as_ref()).await.map(Some)
+        current_ends(&pipelines.server, uuid(topic), None).await.map(Ok)
     }
 }
 
-impl RequestedProjection {
-    /// Returns false if it has stopped. While the writer waits, this does not wait for a flush, which sends only a
-    /// watermark.
-    async fn wait_until_delivered(&self, pipelines: &Pipelines, stage: Stage, ends: &[i64], has_passed: bool) -> bool {
-        let (started_at, mut ends) = (Instant::now(), BTreeMap::from_iter((0..).zip(ends.iter().copied())));
-        while !ends.is_empty() {
-            for StageReport { id, status, .. } in reports::collect(pipelines, Some(self.pipeline)).await.0 {
-                let Some(&end) = ends.get(&id.partition).filter(|_| id.stage == stage) else { continue };
-                let is_sent = status.delivered_offset >= 0 && status.next_offset >= end && !status.is_delivering;
-                if status.delivered_offset >= end || (has_passed && is_sent) {
-                    ends.remove(&id.partition);
-                } else if status.stop_reason.is_some() {
-                    return false;
-                }
-            }
-            if !ends.is_empty() {
-                tokio::time::sleep(poll_interval(started_at)).await;
-            }
+/// Waits until a stage has delivered the results of what its topic has now, or breaks if it has stopped. With
+/// `skips_flush`, this does not wait for the flush of a projection, which sends only a watermark.
+pub(super) async fn catch_up(
+    pipelines: &Pipelines,
+    (pipeline, stage): (u64, Stage),
+    topic: Uuid,
+    skips_flush: bool,
+) -> Result<ControlFlow<()>, Error> {
+    let tasks = (0..).map(|partition| OperatorId { pipeline, stage, partition });
+    let ends = tasks.zip(current_ends(&pipelines.server, topic, None).await?).collect();
+    let check = |StageReport { status, .. }: &StageReport, end: Option<i64>| match end {
+        Some(end)
+            if skips_flush && status.delivered_offset >= 0 && status.next_offset >= end && !status.is_delivering =>
+        {
+            ControlFlow::Continue(true)
         }
-        true
-    }
+        Some(_) if status.stop_reason.is_some() => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(false),
+    };
+    Ok(reports::wait_until_delivered(pipelines, ends, check).await)
 }
 
-/// The current ends of a topic, each after the barrier.
-pub(crate) async fn current_ends(server: &Server, topic_id: Uuid, barrier: Option<&Control>) -> Result<Ends, Error> {
+/// The current ends of a topic, or the positions of a barrier that is committed to it.
+pub(super) async fn current_ends(server: &Server, topic_id: Uuid, barrier: Option<&Control>) -> Result<Ends, Error> {
     let count = server.image().topic_by_id(topic_id).map(|topic| topic.partition_count());
     let end = async |partition: i32| -> Result<i64, Error> {
         let group = GroupId { topic_id, partition };
-        if let Some(barrier) = barrier {
-            punctuate(server, group, barrier).await?;
+        match barrier {
+            Some(barrier) => punctuate(server, group, barrier).await,
+            None => Ok(server.read_index_with_retry(group, Instant::now()).await?),
         }
-        Ok(server.read_index_with_retry(group, Instant::now()).await?)
     };
     try_join_all((0..count.ok_or_else(|| unavailable("the topic was deleted"))?).map(end)).await
 }

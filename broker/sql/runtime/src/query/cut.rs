@@ -17,9 +17,9 @@ pub async fn view_cut(pipelines: &Pipelines, topic: &Topic) -> (Ends, Option<Not
     if !Writer::of(&image, &pipelines.catalog(&image), topic.id).is_some_and(|writer| writer.is_pipeline()) {
         return (Ends::new(), None);
     }
-    match boundary::find(pipelines, &[topic.id], TIMEOUT).await {
-        Ok(mut ends) => (ends.pop().unwrap_or_default(), None),
-        Err(NoBoundary::NoWriter | NoBoundary::Halted(_)) => (Ends::new(), None),
+    match boundary::find(pipelines, topic.id, TIMEOUT).await {
+        Ok(ends) => (ends, None),
+        Err(NoBoundary::NoWriter | NoBoundary::Halted(_) | NoBoundary::Unavailable(_)) => (Ends::new(), None),
         Err(NoBoundary::Timeout(Writer { name: writer, .. })) => {
             let message = format!(
                 "The rows of {} can be from different cuts, because {writer} is behind or unavailable; see SHOW PIPELINES.",

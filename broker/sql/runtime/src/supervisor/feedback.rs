@@ -187,7 +187,11 @@ mod tests {
     fn admit(bucket: &mut Bucket, counts: &[(u64, u64)], lag: i64) -> bool {
         let status = StageStatus { records_by_writer: counts.iter().copied().collect(), ..StageStatus::default() };
         let id = OperatorId { pipeline: 1, stage: Stage::Source, partition: 0 };
-        bucket.admit(&BTreeSet::from([1]), &[StageReport { id, status, lag, awaits_transaction: false }], 100)
+        bucket.admit(
+            &BTreeSet::from([1]),
+            &[StageReport { id, status, lag, awaits_transaction: false, awaited_producer: None }],
+            100,
+        )
     }
 
     #[test]
@@ -232,6 +236,7 @@ mod tests {
     fn the_counts_of_a_paused_stage_are_not_credited_again() {
         let report = |pipeline: u64, status: StageStatus| StageReport {
             awaits_transaction: false,
+            awaited_producer: None,
             id: OperatorId { pipeline, stage: Stage::Source, partition: 0 },
             status,
             lag: 0,

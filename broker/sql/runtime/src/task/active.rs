@@ -39,21 +39,26 @@ impl ActiveTask<'_> {
         self.apply_all(IntoIter::default(), leader_epoch).await?;
         self.save_snapshot_if_due().await?;
         self.apply_compacted(leader_epoch).await?;
-        // A new generation (plan version) starts with a `Switch` entry, which comes after
-        // everything that the current generation has to apply.
         let (pipeline, generation) = (self.task.role.pipeline.number, self.task.role.pipeline.generation());
-        if generation > self.operator.generation() {
-            self.task.commit(&Control::Switch(Switch { pipeline, generation })).await?;
-        }
+        let mut switch_index = None;
         loop {
             if self.has_lost_leadership(leader_epoch) {
                 return Err(TaskExit::LeadershipLost);
+            }
+            // A new generation (plan version) starts with a `Switch` entry, which comes after
+            // everything that the current generation has to apply.
+            if generation > self.operator.generation()
+                && !self.operator.keeps_changes()
+                && switch_index.is_none_or(|index| self.operator.next_index() > index)
+            {
+                self.task.commit(&Control::Switch(Switch { pipeline, generation })).await?;
+                switch_index = Some(partition.applied());
             }
             self.exports.check()?;
             self.follow_writers().await?;
             self.record_output_watermark();
             self.abort_stale_alignment().await?;
-            self.exchange_boundaries().await;
+            self.exchange_boundaries().await?;
             if self.pass_rollback(leader_epoch).await? {
                 continue;
             }

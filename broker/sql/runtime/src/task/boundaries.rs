@@ -2,23 +2,25 @@
 //! those of its sources.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, try_join_all};
 use leat_metadata::Image;
 use leat_operators::stage::Target;
 use leat_operators::{Boundary, BoundaryDemand};
-use leat_pipeline::operator::Control;
-use leat_plan::Stage;
+use leat_pipeline::operator::{Control, OperatorId};
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, sleep_until, timeout};
 
-use super::stall::{is_long, poll_interval};
-use super::{ActiveTask, Task};
-use crate::boundary::{self, Ends, Gate, NoBoundary, Writer};
+use super::stall::is_long;
+use super::{ActiveTask, Task, TaskExit};
+use crate::boundary::{CommonRequest, Ends, Gate, NoBoundary, Upstream, Writer};
+use crate::reports;
 
 /// The boundaries of sources are this far apart, or as far as their partitions demand.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
@@ -36,14 +38,17 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// After this long, a wait for the last stage ends at any stage that has stopped, since that may owe it rows.
 const STOPPED_SENDER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The topics of the scans that have one writer.
+/// How long the sequencer stays at a cut for a pause that has not been committed.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The topics of the scans that have common boundaries.
 type Sources = BTreeMap<usize, Uuid>;
 
 #[derive(Debug)]
 pub(super) struct Boundaries {
     gate: Gate,
-    /// An earlier leader may have sent the cuts of the entries up to this one.
-    inherited_index: u64,
+    /// Requests wait until this entry is applied. An earlier leader may have sent its cuts, or it releases a barrier.
+    awaited_index: u64,
     /// For each partition of the last stage, a sequence number before which it has written the results of all cuts.
     written: BTreeMap<Target, u32>,
     demands: watch::Sender<Option<BoundaryDemand>>,
@@ -64,7 +69,7 @@ impl Boundaries {
         let (demands, receiver) = watch::channel(None);
         Some(Boundaries {
             gate: task.pipelines.gates.register([pipeline.topics.output], partition.group, partition.leader_epoch()),
-            inherited_index: partition.applied(),
+            awaited_index: partition.applied(),
             written: BTreeMap::new(),
             demands,
             follower: tokio::task::spawn_local(task.clone().follow_boundaries(receiver)),
@@ -74,12 +79,22 @@ impl Boundaries {
 
 impl ActiveTask<'_> {
     /// Between two entries: passes on what the sequencer needs, and serves the requests for a boundary of its output.
-    pub(super) async fn exchange_boundaries(&mut self) {
-        let Some(Boundaries { gate, inherited_index, written, demands, .. }) = &mut self.boundaries else { return };
+    pub(super) async fn exchange_boundaries(&mut self) -> Result<(), TaskExit> {
+        let Some(Boundaries { gate, awaited_index, written, demands, .. }) = &mut self.boundaries else {
+            return Ok(());
+        };
         let demand = self.operator.boundary_demand();
         demands.send_if_modified(|current| std::mem::replace(current, demand.clone()) != demand);
-        if !gate.has_requests() || self.operator.next_index() <= *inherited_index {
-            return;
+        gate.set_barriers(self.operator.cut_barriers().unwrap_or_default());
+        if self.operator.next_index() <= *awaited_index {
+            return Ok(());
+        }
+        for id in gate.unused_barriers() {
+            self.task.commit(&Control::CutRelease { pipeline: self.task.id().pipeline, id }).await?;
+            *awaited_index = self.task.partition.applied();
+        }
+        if !gate.has_requests() {
+            return Ok(());
         }
         // No further cut is sent meanwhile, so the output ends with a whole one once the last stage has caught up.
         let (task, (_, sinks)) = (self.task, self.task.role.pipeline.sink_partitions());
@@ -94,18 +109,45 @@ impl ActiveTask<'_> {
         let is_written = tokio::select! {
             biased;
             is_written = task.show_wait(catch_up, || None) => is_written,
-            () = gate.wait_for_requests(false) => return,
+            () = gate.wait_for_requests(false) => return Ok(()),
         };
         if is_written {
             written.extend(unwritten.iter().map(|(partition, it)| (Target::Merge(*partition), it.end_sequence())));
         }
-        gate.serve(task.role.pipeline.topics.output, !is_written).await;
+        let (output, before) = (task.role.pipeline.topics.output, task.server.image());
+        gate.serve(output, !is_written).await;
+        if gate.take_pausing() {
+            // The pause ends this task, unless a quick `RESUME` hides it.
+            let name = &task.role.pipeline.name;
+            let is_resumed = |image: &Image| {
+                image
+                    .statement(name)
+                    .zip(before.statement(name))
+                    .is_none_or(|(now, before)| !now.paused && !Arc::ptr_eq(now, before))
+            };
+            let serve = async {
+                loop {
+                    gate.wait_for_requests(true).await;
+                    gate.serve(output, false).await;
+                }
+            };
+            tokio::select! {
+                _ = timeout(PAUSE_TIMEOUT, task.wait_for_image(is_resumed)) => {}
+                () = serve => {}
+            }
+            gate.close().await;
+            gate.take_pausing();
+        }
+        Ok(())
     }
 
-    /// Waits until a boundary of the output is requested.
+    /// Waits until a boundary of the output is requested, or a barrier is no longer needed.
     pub(super) async fn wait_for_boundary_request(&self) {
         match &self.boundaries {
-            Some(boundaries) => boundaries.gate.wait_for_requests(true).await,
+            Some(Boundaries { gate, .. }) => tokio::select! {
+                () = gate.wait_for_requests(true) => {}
+                () = gate.wait_for_unused_barrier() => {}
+            },
             None => std::future::pending().await,
         }
     }
@@ -118,57 +160,49 @@ impl Task {
         let (started_at, topic_id, id) = (Instant::now(), self.partition.group.topic_id, self.id());
         let end = async |&partition: &i32| {
             let end = self.server.read_index_with_retry(GroupId { topic_id, partition }, Instant::now()).await;
-            end.map(|end| (partition, end))
+            end.map(|end| (OperatorId { partition, ..id }, end))
         };
-        let mut ends = loop {
+        let ends = loop {
             match try_join_all(partitions.iter().map(end)).await {
                 Ok(ends) => break BTreeMap::from_iter(ends),
                 Err(_) => sleep(RETRY_BACKOFF).await,
             }
         };
-        while !ends.is_empty() {
-            for report in crate::reports::collect(&self.pipelines, Some(id.pipeline)).await.0 {
-                let end = ends.get(&report.id.partition).filter(|_| report.id.stage == Stage::Merge).copied();
-                if end.is_some_and(|end| report.status.delivered_offset >= end) {
-                    ends.remove(&report.id.partition);
-                } else if report.status.stop_reason.is_some()
-                    && (end.is_some() || started_at.elapsed() > STOPPED_SENDER_TIMEOUT)
-                {
-                    return false;
-                }
+        let wait = reports::wait_until_delivered(&self.pipelines, ends, |report, end| {
+            let may_owe_rows = end.is_some() || started_at.elapsed() > STOPPED_SENDER_TIMEOUT;
+            if may_owe_rows && report.status.stop_reason.is_some() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(false)
             }
-            if !ends.is_empty() {
-                sleep(poll_interval(started_at)).await;
-            }
-        }
-        true
+        });
+        wait.await.is_continue()
     }
 
     /// Commits a boundary whenever the sequencer needs one. A writer that gives none delays no other.
     async fn follow_boundaries(self, demands: watch::Receiver<Option<BoundaryDemand>>) {
         loop {
-            let (groups, turn) = (self.sources_by_writer(&self.server.image()), Mutex::new(()));
+            let (groups, turn) = (self.source_groups(&self.server.image()), Mutex::new(()));
             tokio::select! {
-                _ = join_all(groups.iter().map(|sources| self.follow_writer(sources, demands.clone(), &turn))) => return,
-                changed = self.wait_for_image(|image| self.sources_by_writer(image) != groups) => if changed.is_err() {
+                _ = join_all(groups.iter().map(|sources| self.follow_group(sources, demands.clone(), &turn))) => return,
+                changed = self.wait_for_image(|image| self.source_groups(image) != groups) => if changed.is_err() {
                     return;
                 },
             }
         }
     }
 
-    fn sources_by_writer(&self, image: &Image) -> BTreeSet<Sources> {
+    fn source_groups(&self, image: &Image) -> BTreeSet<Sources> {
         let (catalog, pipeline) = (self.pipelines.catalog(&self.server.image()), &self.role.pipeline);
-        let mut by_writer = BTreeMap::<Uuid, Sources>::new();
-        for &scan in pipeline.plan.graph().iter().flat_map(|graph| &graph.boundary_scans) {
-            let Some(topic) = pipeline.topics.inputs().nth(scan) else { continue };
-            let key = Writer::of(image, &catalog, topic).map_or(topic, |writer| writer.key);
-            by_writer.entry(key).or_default().insert(scan, topic);
-        }
-        by_writer.into_values().collect()
+        let scans = pipeline.plan.graph().into_iter().flat_map(|graph| &graph.boundary_scans);
+        let sources = Sources::from_iter(scans.filter_map(|&scan| Some((scan, pipeline.topics.inputs().nth(scan)?))));
+        let groups = Upstream::new(image, &catalog, sources.values().copied()).groups(sources.values().copied());
+        let scans_of =
+            |group: BTreeSet<Uuid>| sources.clone().into_iter().filter(|(_, it)| group.contains(it)).collect();
+        groups.into_iter().map(scans_of).collect()
     }
 
-    async fn follow_writer(
+    async fn follow_group(
         &self,
         sources: &Sources,
         mut demands: watch::Receiver<Option<BoundaryDemand>>,
@@ -183,15 +217,16 @@ impl Task {
             let Some(demand) = demands.borrow().clone() else { continue };
             let started_at = Instant::now();
             let shown = || failure.as_ref().filter(|(since, _)| is_long(*since)).map(|(_, reason)| reason.clone());
-            let mut ends = match self.show_wait(self.find_ends(sources, &demand.current, limit), shown).await {
-                Ok(ends) => ends,
-                Err(reason) => {
-                    limit = TIMEOUT_MAX.min(limit * 2);
-                    failure = Some((failure.map_or(started_at, |(since, _)| since), reason));
-                    sleep(RETRY_BACKOFF).await;
-                    continue;
-                }
-            };
+            let mut ends =
+                match self.show_wait(self.find_ends(sources, &demand.current, limit, failure.is_some()), shown).await {
+                    Ok(ends) => ends,
+                    Err(reason) => {
+                        limit = TIMEOUT_MAX.min(limit * 2);
+                        failure = Some((failure.map_or(started_at, |(since, _)| since), reason));
+                        sleep(RETRY_BACKOFF).await;
+                        continue;
+                    }
+                };
             (limit, failure) = (TIMEOUT_MIN, None);
             let partitions: usize = ends.values().map(Vec::len).sum();
             ends.retain(|scan, ends| demand.current.ends.get(scan) != Some(ends));
@@ -200,7 +235,7 @@ impl Task {
             });
             if is_rolled_back || (demand.is_reached && !ends.is_empty()) {
                 let _turn = turn.lock().await;
-                // Another writer's boundary may have been committed meanwhile.
+                // Another group's boundary may have been committed meanwhile.
                 let latest = demands.wait_for(|it| is_rolled_back || is_reached(it));
                 let latest = timeout(ROLLBACK_CHECK_INTERVAL, latest).await.ok().and_then(Result::ok);
                 if let Some(number) = latest.and_then(|it| Some(it.as_ref()?.current.number)) {
@@ -215,37 +250,39 @@ impl Task {
         }
     }
 
-    /// A boundary of one writer's sources, or what it waits for.
+    /// A boundary of one group of sources, or what it waits for.
     async fn find_ends(
         &self,
         sources: &Sources,
         current: &Boundary,
         limit: Duration,
+        has_failed: bool,
     ) -> Result<BTreeMap<usize, Ends>, String> {
-        let topics = Vec::from_iter(sources.values().copied());
         let is_first = sources.keys().any(|scan| !current.ends.contains_key(scan));
-        let ends = match boundary::find(&self.pipelines, &topics, limit).await {
-            Ok(ends) => Ok(ends),
-            Err(NoBoundary::NoWriter) => self.current_ends(&topics).await,
-            // Nothing tells whether it has halted within a cut, and a new pipeline would show nothing until it resumes.
-            Err(NoBoundary::Halted(writer))
-                if is_first && writer.is_pipeline() && (topics.len() == 1 || !writer.is_connection()) =>
-            {
-                self.current_ends(&topics).await
+        let (reader, topics) = (self.id().pipeline, sources.values().copied().collect());
+        let request = CommonRequest { reader, topics, savepoint: None, catches_up_first: is_first || has_failed };
+        let ends = match request.find(&self.pipelines, limit).await {
+            Ok(ends) => ends,
+            Err(NoBoundary::Halted(writer)) => {
+                // Nothing tells whether it has halted within a cut, and a new pipeline would show nothing until it resumes.
+                let is_read_as_is = is_first && writer.is_pipeline();
+                let ends = if is_read_as_is { request.ends_of_one_pipeline(&self.pipelines).await } else { None };
+                ends.ok_or_else(|| {
+                    format!(
+                        "it waits for {}, which does not run and may have written a part of a cut, a transaction or a \
+                         snapshot: resume it",
+                        writer.name
+                    )
+                })?
             }
-            Err(NoBoundary::Halted(Writer { name, .. })) => Err(format!(
-                "it waits for {name}, which does not run and may have written a part of a cut, a transaction or a \
-                 snapshot: resume it"
-            )),
             Err(NoBoundary::Timeout(Writer { name, .. })) => {
-                Err(format!("it waits for {name} to complete a cut, a transaction or a snapshot"))
+                return Err(format!("it waits for {name} to complete a cut, a transaction or a snapshot"));
             }
+            Err(NoBoundary::Unavailable(reason)) => {
+                return Err(format!("a partition of its source is unavailable: {reason}"));
+            }
+            Err(NoBoundary::NoWriter) => return Err("the writer of its source has changed".to_owned()),
         };
-        Ok(sources.keys().copied().zip(ends?).collect())
-    }
-
-    async fn current_ends(&self, topics: &[Uuid]) -> Result<Vec<Ends>, String> {
-        let ends = topics.iter().map(|&topic| boundary::current_ends(&self.server, topic, None));
-        try_join_all(ends).await.map_err(|error| format!("a partition of its source is unavailable: {error}"))
+        Ok(sources.iter().filter_map(|(&scan, topic)| Some((scan, ends.get(topic)?.clone()))).collect())
     }
 }

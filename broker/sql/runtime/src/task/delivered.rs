@@ -67,7 +67,7 @@ impl ActiveTask<'_> {
     /// previous one completes.
     pub(super) fn update_delivered(&mut self) {
         // What a deferred flush holds back has no results yet.
-        let is_deferred = self.deferral(self.operator.watermark()).is_some();
+        let is_deferred = self.is_deferred(self.operator.watermark());
         let offset = if is_deferred { self.operator.next_offset() } else { self.operator.flushed_offset() };
         let deliveries = &mut self.deliveries;
         loop {

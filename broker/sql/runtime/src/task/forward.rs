@@ -119,7 +119,7 @@ impl ActiveTask<'_> {
             let output = Target::Output(self.task.role.partition);
             let Some(group) = self.task.role.destination(output).map(GroupId::from) else { return };
             match delivery::punctuate(&self.task.server, group, &Control::Advance(advance)).await {
-                Ok(()) => drop(self.forwarded_watermarks.insert(advance.pipeline, advance.watermark)),
+                Ok(_) => drop(self.forwarded_watermarks.insert(advance.pipeline, advance.watermark)),
                 // The partition may have no leader now. The next check tries again.
                 Err(reason) => return tracing::debug!(?group, %reason, "could not send a watermark; trying again"),
             }

@@ -4,12 +4,14 @@
 //! have delivered what was in their inputs. That delays its emissions and changes none, so nothing of it
 //! is in a log. The tasks of a pipeline on one node share these checks.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use leat_metadata::Image;
 use leat_node::inserts::is_insert;
 use leat_pipeline::operator::{Entry, OperatorId, Pipeline};
 use leat_plan::Stage;
@@ -19,17 +21,13 @@ use leat_storage::GroupId;
 use tokio::sync::Mutex;
 
 use super::Task;
-use super::stall::{REPORTED_WAIT_MIN, STALL_POLL_INTERVAL, is_long, poll_interval};
+use super::stall::{REPORTED_WAIT_MIN, STALL_POLL_INTERVAL, is_long};
 use crate::tables::TRANSACTION_TIMEOUT;
 use crate::writer::DELIVERY_TIMEOUT;
 use crate::{StageReport, reports};
 
 /// Checks are this far apart for each partition that they ask, which limits their cost.
 const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(250);
-
-/// In place of [`TRANSACTION_TIMEOUT`] after the rows of an `INSERT`, whose transaction may stay open in the table until
-/// they are delivered.
-const TRANSACTION_TIMEOUT_AFTER_INSERT: Duration = Duration::from_millis(20);
 
 /// The [`LookupTables`] of this node, by the numbers of their pipelines.
 #[derive(Debug, Default)]
@@ -42,8 +40,9 @@ pub(crate) struct LookupTables {
     last_check: Mutex<Check>,
     /// What that task is waiting for.
     awaited: RefCell<String>,
-    /// When a stream's task has last read the transaction of an `INSERT`.
-    insert_read_at: Cell<Option<Instant>>,
+    /// The producers of the `INSERT` statements that the stream's tasks have read recently, and when. Their transactions
+    /// may stay open in the table until those rows are delivered.
+    inserts: RefCell<BTreeMap<i64, Instant>>,
 }
 
 #[derive(Debug, Default)]
@@ -69,15 +68,19 @@ impl Lookups {
 
 impl LookupTables {
     pub(super) fn note_entries(&self, entries: &[Entry]) {
-        let is_inserted = |batch: &[u8]| BatchHeader::parse(batch).is_ok_and(|header| is_insert(header.producer_id));
-        if entries.iter().any(|entry| matches!(entry, Entry::Batch(batch) if is_inserted(batch))) {
-            self.insert_read_at.set(Some(Instant::now()));
-        }
+        let mut inserts = self.inserts.borrow_mut();
+        inserts.retain(|_, read_at| read_at.elapsed() < DELIVERY_TIMEOUT);
+        let header =
+            |entry: &Entry| if let Entry::Batch(batch) = entry { BatchHeader::parse(batch).ok() } else { None };
+        let producers = entries.iter().filter_map(header).map(|header| header.producer_id);
+        inserts.extend(producers.filter(|&id| is_insert(id)).map(|id| (id, Instant::now())));
     }
 
-    fn transaction_timeout(&self) -> Duration {
-        let follows_insert = self.insert_read_at.get().is_some_and(|at| at.elapsed() < DELIVERY_TIMEOUT);
-        if follows_insert { TRANSACTION_TIMEOUT_AFTER_INSERT } else { TRANSACTION_TIMEOUT }
+    /// Whether a table's task is behind a transaction that is not worth waiting for. A commit is acknowledged before its
+    /// markers are written, but another transaction can stay open.
+    fn is_blocked(&self, report: &StageReport, since: Instant) -> bool {
+        let is_own_insert = report.awaited_producer.is_some_and(|id| self.inserts.borrow().contains_key(&id));
+        is_own_insert || (report.awaits_transaction && since.elapsed() > TRANSACTION_TIMEOUT)
     }
 }
 
@@ -114,9 +117,11 @@ impl Task {
         let own = catalog.by_number(self.role.pipeline.number)?;
         let [_, table_stages] = self.role.pipeline.plan.graph()?.lookup_stages();
         let mut own_stages = own.delivery_order(&image);
-        own_stages.retain(|(id, _)| id.is_none_or(|id| table_stages.contains(&id)));
-        // The sequencer counts only before a stage of the tables.
-        own_stages.truncate(own_stages.iter().rposition(|(id, _)| id.is_some()).map_or(0, |last| last + 1));
+        // With cuts, the sequencer lets the later stages of a table come first.
+        let has_cuts = self.role.pipeline.plan.has_cuts();
+        own_stages.retain(|(id, it)| {
+            id.is_some_and(|id| table_stages.contains(&id)) && !(has_cuts && it.stage == Stage::Merge)
+        });
         let writers = upstream(&catalog, own, &own_stages).into_iter().map(|it| (it, it.delivery_order(&image)));
         for (entry, stages) in writers.chain([(own, own_stages.clone())]) {
             let name = &entry.statement.name;
@@ -149,38 +154,36 @@ impl Task {
         let mut ends = BTreeMap::from_iter(try_join_all(stage.partitions.clone().map(end)).await.ok()?);
         delivered.extend(ends.clone());
         ends.retain(|task, end| known.get(task) != Some(end) && (*end > 0 || entry.awaits_start_of(stage)));
-        let started_at = Instant::now();
-        while !ends.is_empty() {
-            for StageReport { id, status, awaits_transaction, .. } in
-                reports::collect(&self.pipelines, Some(statement.number)).await.0
-            {
-                // A commit is acknowledged before its markers are written, but another transaction can stay open.
-                let is_blocked = awaits_transaction && started_at.elapsed() > tables.transaction_timeout();
-                let end = if is_blocked { Some(&status.next_offset) } else { ends.get(&id) };
-                if end.is_some_and(|end| status.delivered_offset >= *end) && ends.remove(&id).is_some() && is_blocked {
-                    delivered.remove(&id);
-                }
-            }
-            // A pipeline that was dropped, replaced or resumed meanwhile is not the one to wait for.
+        let (started_at, [_, own_tables]) = (Instant::now(), self.role.pipeline.plan.graph()?.lookup_stages());
+        let own_tables =
+            Vec::from_iter(own_tables.into_iter().filter_map(Stage::of_scan).map(|it| u32::from(it.to_disk())));
+        let wait = reports::wait_until_delivered(&self.pipelines, ends, |report, end| {
+            let StageReport { id, status, .. } = report;
+            let is_blocked = tables.is_blocked(report, started_at) && status.delivered_offset >= status.next_offset;
+            // In a migration, a table that has the stream's topic stops at its barrier, and so do the stages after it.
             let image = self.server.image();
+            let stop = image.stop_savepoint(statement.number).filter(|_| statement.number == self.id().pipeline);
+            let has_stopped = stop.is_some_and(|stop| match id.stage {
+                Stage::Merge => stop.parts.keys().any(|(stage, _)| own_tables.contains(stage)),
+                stage => stop.parts.contains_key(&(stage.to_disk().into(), id.partition)),
+            });
+            let is_skipped = end.is_some() && (is_blocked || has_stopped);
+            if is_skipped {
+                delivered.remove(id);
+            }
+            ControlFlow::Continue(is_skipped)
+        });
+        // A pipeline that was dropped, replaced or resumed meanwhile is not the one to wait for.
+        let is_same = |image: &Image| {
             image
                 .statement(&statement.name)
-                .filter(|it| (it.number, it.paused) == (statement.number, statement.paused))?;
-            // In a migration, the table's tasks stop at their barriers, and the later ones wait for that of the stream.
-            if let Some(stop) =
-                image.stop_savepoint(statement.number).filter(|_| statement.number == self.id().pipeline)
-            {
-                let has_stopped =
-                    |task: &OperatorId| stop.parts.contains_key(&(task.stage.to_disk().into(), task.partition));
-                for (task, _) in ends.extract_if(.., |task, _| task.stage == Stage::Merge || has_stopped(task)) {
-                    delivered.remove(&task);
-                }
-            }
-            if !ends.is_empty() {
-                tokio::time::sleep(poll_interval(started_at)).await;
-            }
+                .is_some_and(|it| (it.number, it.paused) == (statement.number, statement.paused))
+        };
+        tokio::select! {
+            biased;
+            _ = self.wait_for_image(|image| !is_same(image)) => None,
+            outcome = wait => outcome.continue_value(),
         }
-        Some(())
     }
 }
 

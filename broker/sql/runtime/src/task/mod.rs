@@ -50,7 +50,6 @@ use self::memory::StateAccount;
 use self::remote::{STORE_BACKOFF, StoreWait};
 use self::savepoint::Alignment;
 use self::snapshots::Exports;
-pub(crate) use self::stall::poll_interval;
 use super::Pipelines;
 use super::output_channel::{LostResults, OutputChannel};
 use super::quarantine::Quarantine;

@@ -59,8 +59,8 @@ impl ActiveTask<'_> {
         let passes = |image: &Image| {
             task.may_continue(image) || image.stop_savepoint(pipeline).is_some_and(|it| it.number != number)
         };
-        if !passes(&image) {
-            // The successor cannot send these results again.
+        // The successor cannot send these results again, and the table of a lookup gets its barrier after them.
+        if !passes(&image) || task.lookup_tables.is_some() {
             self.channels.values().for_each(|channel| channel.set_linger(false));
             for channel in self.channels.values() {
                 channel.wait_until_acked(channel.end_sequence()).await;

@@ -15,18 +15,11 @@ use crate::budget::StateLimit;
 /// How often a stalled task checks whether it may continue.
 pub(super) const STALL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
-
 /// A longer wait for other tasks is shown as a stall.
 pub(super) const REPORTED_WAIT_MIN: Duration = Duration::from_secs(5);
 
 pub(super) fn is_long(since: Instant) -> bool {
     since.elapsed() > REPORTED_WAIT_MIN
-}
-
-/// How soon a wait that has begun then polls the reports of other tasks again.
-pub(crate) fn poll_interval(started_at: Instant) -> Duration {
-    (started_at.elapsed() / 8).clamp(POLL_INTERVAL_MIN, STALL_POLL_INTERVAL)
 }
 
 impl Task {

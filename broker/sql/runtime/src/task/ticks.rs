@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use std::vec::IntoIter;
 
 use leat_pipeline::operator::{Control, LeaderClocks, Tick};
+use leat_plan::graph::BROADCAST_TARGETS_MAX;
 use tokio::sync::Notify;
 
 use super::stall::STALL_POLL_INTERVAL;
@@ -20,8 +21,8 @@ pub(super) const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// the writes of a pipeline grow with its partitions, and not with their square.
 const DEFERRAL_PER_TARGET: Duration = Duration::from_secs(1);
 
-/// With fewer targets, flushes are cheap.
-const DEFERRING_TARGETS_MIN: usize = 5;
+/// The same for a flush that only passes the watermark on to another pipeline.
+const FORWARDING_DELAY_PER_TARGET: Duration = Duration::from_millis(25);
 
 fn duration_to_ms(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
@@ -33,12 +34,29 @@ impl ActiveTask<'_> {
             self.operator.has_pending_flush().then(|| self.unflushed_since.unwrap_or_else(Instant::now));
     }
 
-    /// For how long the stage may keep its rows and this watermark to itself; `None` if a result may wait for them.
+    /// The number of partitions that a flush causes writes to, if those are many.
+    fn many_targets(&self) -> Option<u32> {
+        let pipeline = &self.task.role.pipeline;
+        // A sequencer passes progress on to all of them.
+        let targets = if pipeline.plan.has_cuts() { pipeline.output_partitions } else { self.channels.len() as i32 };
+        (targets > BROADCAST_TARGETS_MAX).then_some(targets.unsigned_abs())
+    }
+
+    /// Whether no result waits for the stage's rows and this watermark, so that it may keep them to itself.
+    pub(super) fn is_deferred(&self, watermark: i64) -> bool {
+        self.many_targets().is_some()
+            && self.operator.next_trigger().is_some_and(|trigger| watermark < trigger)
+            && self.task.routes.borrow().readers(self.task.role.pipeline.topics.output).is_empty()
+    }
+
+    /// For how long the stage keeps them; `None` if it flushes as configured.
     pub(super) fn deferral(&self, watermark: i64) -> Option<Duration> {
-        let (pipeline, targets) = (&self.task.role.pipeline, self.channels.len());
-        let has_reader = || !self.task.routes.borrow().readers(pipeline.topics.output).is_empty();
-        (targets >= DEFERRING_TARGETS_MIN && watermark < self.operator.next_trigger()? && !has_reader())
-            .then(|| DEFERRAL_PER_TARGET.saturating_mul(u32::try_from(targets).unwrap_or(u32::MAX)))
+        let per_target = match self.operator.next_trigger()? {
+            _ if self.is_deferred(watermark) => DEFERRAL_PER_TARGET,
+            i64::MAX => FORWARDING_DELAY_PER_TARGET,
+            _ => return None,
+        };
+        Some(per_target.saturating_mul(self.many_targets()?))
     }
 
     pub(super) fn clocks(&self) -> LeaderClocks {

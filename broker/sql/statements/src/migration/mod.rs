@@ -72,7 +72,11 @@ pub(super) async fn run(
     (old, plan): (&CatalogEntry, &PhysicalPlan),
     added_partitions: Option<PartitionsAdded>,
 ) -> Result<Option<Notice>, Failure> {
-    let (image, plan) = (pipelines.server.image(), plan.with_cuts(plan.has_cuts() || has_cuts(&old.statement)));
+    // A pipeline from before feature level 6 gets cuts only from `UPGRADE`.
+    let is_current = old.plan.as_ref().and_then(PhysicalPlan::graph).is_some_and(|graph| graph.limits.awaits_upstream);
+    let gets_cuts = is_current && added_partitions.is_some() && crate::create::gets_cuts(&pipelines.server, plan);
+    let (image, plan) =
+        (pipelines.server.image(), plan.with_cuts(plan.has_cuts() || has_cuts(&old.statement) || gets_cuts));
     let plan = &boundary::with_boundary_scans(&image, &pipelines.catalog(&image), &plan);
     check(pipelines, stored, old, plan).await?;
     let delay = boxed(replace(pipelines, caller, stored, (old, plan), added_partitions)).await?;

@@ -81,7 +81,7 @@ async fn add_cuts(pipelines: &Pipelines, name: &str, out: &EventSender) -> Resul
     let lacks_cuts = |plan: &&PhysicalPlan| !plan.has_cuts() && crate::create::gets_cuts(server, plan);
     let Some(plan) = entry.plan.as_ref().filter(lacks_cuts) else { return Ok(false) };
     if entry.statement.paused {
-        let message = format!("{name} still writes intermediate results: RESUME it, and repeat UPGRADE.");
+        let message = format!("{name} still has no cuts: RESUME it, and repeat UPGRADE.");
         return out.send(Event::Notice(Notice::new(Code::Compatibility, message))).await.map(|()| false);
     }
     let stored = StoredStatement::of(server, &entry.statement);

@@ -71,19 +71,9 @@ impl Inbox {
         self.bytes
     }
 
-    /// The flush that ends a cut or a tick.
-    pub(in crate::graph_stage) fn last_flush(&self) -> Flush {
-        if self.is_partial { Flush::All } else { Flush::Cut }
-    }
-
     /// Whether the sink keeps changes until a later cut.
     pub(in crate::graph_stage) fn is_partial(&self) -> bool {
         self.is_partial
-    }
-
-    /// Makes the next flush write those changes.
-    pub(in crate::graph_stage) fn end_partial(&mut self) {
-        self.is_partial = false;
     }
 
     /// The cut that the ending step belongs to, or 0.
@@ -108,7 +98,10 @@ impl Inbox {
                 }
                 None => Work::NextCut,
             },
-            Work::NextCut => self.take_complete_cut(store)?.map_or(Work::Idle, |cut| Work::Steps(cut, 0)),
+            Work::NextCut => self.take_complete_cut(store)?.map_or(Work::Idle, |cut| {
+                cut.clock_ms.into_iter().for_each(|ms| dataflow.set_clock(ms));
+                Work::Steps(cut, 0)
+            }),
             Work::Steps(cut, index) if let Some(&step) = cut.steps.get(index) => match self.next_rows(step, store)? {
                 Some(rows) => {
                     receiver.receive(&rows, dataflow, store)?;
@@ -129,7 +122,7 @@ impl Inbox {
                 Work::Apply
             }
             Work::Apply => {
-                let fed = receiver.feed(self.last_flush(), dataflow, store)?;
+                let fed = receiver.feed(if self.is_partial { Flush::All } else { Flush::Cut }, dataflow, store)?;
                 self.work = if fed == Fed::Nothing { Work::NextCut } else { Work::Apply };
                 return Ok(if fed == Fed::Nothing { Fed::StepEnd } else { fed });
             }

@@ -5,7 +5,9 @@
 //!   20 report       step | cut uint | count, partition uint ... | broadcasts   a task to the sequencer
 //!                   | position, from a source with boundaries
 //!   21 cut          number uint | count, step ... | broadcasts                 the sequencer to a receiver
-//!                   | 1 u8, if it is partial
+//!                   | flags u8, unless 0: 1 partial, 2 clock | clock int
+//!   22 cut barrier  id uint | partitions uint | a report                       a source to the sequencer
+//!   23 clock due                                                               a receiver to the sequencer
 //!   position        offset int | is complete u8
 //!   step            sender's stage uint | its partition uint | number uint
 //!   broadcasts      count, a record of progress or a barrier as bytes ...
@@ -19,6 +21,13 @@ use crate::graph_stage::message::index;
 const END_OF_STEP: u8 = 19;
 const REPORT: u8 = 20;
 const CUT: u8 = 21;
+const CUT_BARRIER: u8 = 22;
+
+/// The whole record with which a temporal filter asks for a cut with a later clock.
+pub(super) const CLOCK_DUE: [u8; 1] = [23];
+
+const IS_PARTIAL: u8 = 1;
+const HAS_CLOCK: u8 = 2;
 
 /// One partition of a stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +52,15 @@ pub(super) struct Position {
     pub(super) is_complete: bool,
 }
 
+/// Marks the same position in a source for several pipelines, so that each ends a cut there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CutBarrier {
+    /// Of two that cross, the lower one wins.
+    pub id: u64,
+    /// How many partitions of the source get it.
+    pub partitions: u32,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Report {
     pub(super) step: Step,
@@ -53,6 +71,8 @@ pub(super) struct Report {
     /// The records for all partitions of a stage.
     pub(super) broadcasts: Vec<Vec<u8>>,
     pub(super) position: Option<Position>,
+    /// The step ends at it.
+    pub(super) cut_barrier: Option<CutBarrier>,
 }
 
 /// The part of a cut for one receiver. Cuts are numbered from 1.
@@ -63,6 +83,8 @@ pub(super) struct Cut {
     pub(super) broadcasts: Vec<Vec<u8>>,
     /// It ends between two boundaries of a source, so the sink keeps its changes.
     pub(super) is_partial: bool,
+    /// The value of `NOW()` from this cut on. All partitions of a stage get such a cut.
+    pub(super) clock_ms: Option<i64>,
 }
 
 pub(super) fn put_list<T>(out: &mut Vec<u8>, items: impl ExactSizeIterator<Item = T>, put: impl Fn(&mut Vec<u8>, T)) {
@@ -155,7 +177,12 @@ impl Step {
 
 impl Report {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![REPORT];
+        let mut out = Vec::new();
+        if let Some(barrier) = self.cut_barrier {
+            out.push(CUT_BARRIER);
+            [barrier.id, barrier.partitions.into()].into_iter().for_each(|number| put_uint(&mut out, number));
+        }
+        out.push(REPORT);
         self.step.put(&mut out);
         put_uint(&mut out, self.cut);
         put_list(&mut out, self.targets.iter(), put_partition);
@@ -165,13 +192,31 @@ impl Report {
     }
 
     pub(super) fn decode(value: &[u8]) -> Result<Report, CorruptState> {
-        let report = decode(value, REPORT, |reader| {
+        let (mut reader, mut cut_barrier) = (Reader::new(value), None);
+        if value.first() == Some(&CUT_BARRIER) {
+            reader.byte()?;
+            cut_barrier = Some(CutBarrier { id: reader.uint()?, partitions: index(&mut reader)? as u32 });
+        }
+        let report = decode(reader.take(reader.remaining())?, REPORT, |reader| {
             let (step, cut) = (Step::read(reader)?, reader.uint()?);
             let (targets, broadcasts) = (read_list(reader, read_partition)?, read_records(reader)?);
             let position = (!reader.is_empty()).then(|| Position::read(reader)).transpose()?;
-            Ok(Report { step, cut, targets, broadcasts, position })
+            Ok(Report { step, cut, targets, broadcasts, position, cut_barrier })
         });
         report?.ok_or(CorruptState("a record is not for the sequencer"))
+    }
+
+    /// For a report that waits, with its offset in the sequencer's log.
+    pub(super) fn encode_with_offset(&self, offset: i64) -> Vec<u8> {
+        let mut entry = Vec::new();
+        put_int(&mut entry, offset);
+        entry.extend(self.encode());
+        entry
+    }
+
+    pub(super) fn decode_with_offset(entry: &[u8]) -> Result<(i64, Report), CorruptState> {
+        let mut reader = Reader::new(entry);
+        Ok((reader.int()?, Report::decode(reader.take(reader.remaining())?)?))
     }
 }
 
@@ -181,14 +226,18 @@ impl Cut {
         put_uint(&mut out, self.number);
         put_list(&mut out, self.steps.iter(), |out, step| step.put(out));
         put_records(&mut out, &self.broadcasts);
-        out.extend(self.is_partial.then_some(1));
+        let flags = u8::from(self.is_partial) * IS_PARTIAL + u8::from(self.clock_ms.is_some()) * HAS_CLOCK;
+        out.extend((flags != 0).then_some(flags));
+        self.clock_ms.into_iter().for_each(|ms| put_int(&mut out, ms));
         out
     }
 
     pub(super) fn decode(value: &[u8]) -> Result<Option<Cut>, CorruptState> {
         decode(value, CUT, |reader| {
             let (number, steps, broadcasts) = (reader.uint()?, read_list(reader, Step::read)?, read_records(reader)?);
-            Ok(Cut { number, steps, broadcasts, is_partial: !reader.is_empty() && reader.byte()? != 0 })
+            let flags = if reader.is_empty() { 0 } else { reader.byte()? };
+            let clock_ms = (flags & HAS_CLOCK != 0).then(|| reader.int()).transpose()?;
+            Ok(Cut { number, steps, broadcasts, is_partial: flags & IS_PARTIAL != 0, clock_ms })
         })
     }
 }
@@ -203,19 +252,31 @@ mod tests {
         assert_eq!(step.encode_end(), [19, 1, 2, 3]);
         assert_eq!(Step::decode_end(&[19, 1, 2, 3]), Ok(Some(step)));
 
-        let report = Report { step, cut: 4, targets: vec![5, 6], broadcasts: broadcasts.clone(), position: None };
+        let report = Report {
+            step,
+            cut: 4,
+            targets: vec![5, 6],
+            broadcasts: broadcasts.clone(),
+            position: None,
+            cut_barrier: None,
+        };
         let golden = [20, 1, 2, 3, 4, 2, 5, 6, 1, 2, 17, 9];
         assert_eq!((report.encode(), Report::decode(&golden)), (golden.to_vec(), Ok(report.clone())));
         let report = Report { position: Some(Position { offset: 4, is_complete: true }), ..report };
         let with_position = [&golden[..], &[8, 1]].concat();
-        assert_eq!((report.encode(), Report::decode(&with_position)), (with_position, Ok(report)));
+        assert_eq!((report.encode(), Report::decode(&with_position)), (with_position.clone(), Ok(report.clone())));
+        let report = Report { cut_barrier: Some(CutBarrier { id: 7, partitions: 8 }), ..report };
+        let with_barrier = [&[22, 7, 8], &with_position[..]].concat();
+        assert_eq!((report.encode(), Report::decode(&with_barrier)), (with_barrier, Ok(report)));
         assert!((0..golden.len()).all(|len| Report::decode(&golden[..len]).is_err()));
 
-        let cut = Cut { number: 4, steps: vec![step], broadcasts, is_partial: false };
+        let cut = Cut { number: 4, steps: vec![step], broadcasts, is_partial: false, clock_ms: None };
         let golden = [21, 4, 1, 1, 2, 3, 1, 2, 17, 9];
         assert_eq!((cut.encode(), Cut::decode(&golden)), (golden.to_vec(), Ok(Some(cut.clone()))));
         let (cut, partial) = (Cut { is_partial: true, ..cut }, [&golden[..], &[1]].concat());
-        assert_eq!((cut.encode(), Cut::decode(&partial)), (partial, Ok(Some(cut))));
+        assert_eq!((cut.encode(), Cut::decode(&partial)), (partial, Ok(Some(cut.clone()))));
+        let (cut, with_clock) = (Cut { clock_ms: Some(5), ..cut }, [&golden[..], &[3, 10]].concat());
+        assert_eq!((cut.encode(), Cut::decode(&with_clock)), (with_clock, Ok(Some(cut))));
         assert!((1..golden.len()).all(|len| Cut::decode(&golden[..len]).is_err()));
     }
 }

@@ -17,9 +17,10 @@ use leat_rows::codec::{CorruptState, Reader, put_uint};
 use leat_state::{Group, Store};
 
 pub(super) use self::inbox::Inbox;
-pub(super) use self::outbox::Outbox;
+pub use self::message::CutBarrier;
+pub(super) use self::outbox::{Outbox, clock_request};
 pub(super) use self::sequencer::Sequencer;
-pub use self::sequencer::{Boundary, BoundaryDemand};
+pub use self::sequencer::{Boundary, BoundaryDemand, CutBarriers};
 use super::receiver::WAITING_RECORDS;
 use crate::stage::StageError;
 
@@ -41,6 +42,8 @@ enum Area {
     Held,
     /// The steps of a source that follow its boundary.
     Beyond,
+    /// The clocks of the cuts that a stage has not been sent.
+    Clocks,
 }
 
 /// A group of the store.

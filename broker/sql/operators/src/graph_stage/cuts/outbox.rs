@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use leat_plan::graph::Layout;
+use leat_plan::graph::{Layout, StageId};
 use leat_rows::codec::{put_int, put_uint};
 use leat_state::Store;
 
 use super::Area;
 use super::message::{
-    Position, Report, Step, Task, put_list, put_partition, put_records, read_list, read_partition, read_records,
+    CLOCK_DUE, CutBarrier, Position, Report, Step, Task, put_list, put_partition, put_records, read_list,
+    read_partition, read_records,
 };
 use crate::graph_stage::StageConfig;
 use crate::graph_stage::exchange::emission;
@@ -24,6 +25,8 @@ pub(in crate::graph_stage) struct Outbox {
     broadcasts: Vec<Vec<u8>>,
     /// Only in a source with boundaries.
     source: Option<SourcePosition>,
+    /// Only within the entry that has it.
+    cut_barrier: Option<CutBarrier>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -31,6 +34,11 @@ struct SourcePosition {
     /// The end of the current log entry.
     offset: i64,
     reported: Position,
+}
+
+/// Asks the sequencer for a cut with its current clock.
+pub(in crate::graph_stage) fn clock_request(sequencer: i32) -> Emission {
+    emission(sequencer, CLOCK_DUE.to_vec())
 }
 
 impl Outbox {
@@ -44,7 +52,12 @@ impl Outbox {
             targets: BTreeSet::new(),
             broadcasts: Vec::new(),
             source: config.boundary_scans().contains(&config.stage).then(SourcePosition::default),
+            cut_barrier: None,
         })
+    }
+
+    pub(in crate::graph_stage) fn stage(&self) -> StageId {
+        self.last_step.sender.stage
     }
 
     /// Notes the end of the next log entry. Returns whether steps report it.
@@ -57,8 +70,15 @@ impl Outbox {
         self.source.is_some_and(|source| !source.reported.is_complete)
     }
 
-    /// Makes the next step report the position again, which the sequencer may have lost.
-    pub(in crate::graph_stage) fn forget_position(&mut self) {
+    /// Makes the current step end at a barrier.
+    pub(in crate::graph_stage) fn set_cut_barrier(&mut self, barrier: CutBarrier) {
+        self.cut_barrier = Some(barrier);
+    }
+
+    /// Makes the current step go to all its receivers and have a position. That releases whatever waits for a lost step,
+    /// report or cut.
+    pub(in crate::graph_stage) fn accept_loss(&mut self, receivers: impl Iterator<Item = i32>) {
+        self.targets.extend(receivers);
         self.source.iter_mut().for_each(|source| source.reported = Position::default());
     }
 
@@ -76,13 +96,15 @@ impl Outbox {
         let position = self.source.map(|source| Position { offset: source.offset, is_complete });
         let has_moved = self.source.as_mut().zip(position);
         let has_moved = has_moved.is_some_and(|(source, it)| std::mem::replace(&mut source.reported, it) != it);
-        if cut == 0 && self.targets.is_empty() && self.broadcasts.is_empty() && !has_moved {
+        let cut_barrier = self.cut_barrier.take();
+        if cut == 0 && self.targets.is_empty() && self.broadcasts.is_empty() && !has_moved && cut_barrier.is_none() {
             return;
         }
         self.last_step.number += 1;
         let (step, targets) = (self.last_step, Vec::from_iter(std::mem::take(&mut self.targets)));
         out.extend(targets.iter().map(|&partition| emission(partition, step.encode_end())));
-        let report = Report { step, cut, targets, broadcasts: std::mem::take(&mut self.broadcasts), position };
+        let report =
+            Report { step, cut, targets, broadcasts: std::mem::take(&mut self.broadcasts), position, cut_barrier };
         out.push(emission(self.sequencer, report.encode()));
     }
 

@@ -281,6 +281,10 @@ impl ScanInput {
         self.ends_step = true;
     }
 
+    pub(super) fn push_flush(&mut self) {
+        self.work = Work::Flush;
+    }
+
     pub(super) fn push_start(&mut self) {
         (self.is_loaded, self.work) = (true, Work::Flush);
     }
@@ -307,6 +311,10 @@ impl ScanInput {
     }
 
     pub(super) fn next_trigger(&self, dataflow: &Dataflow) -> Option<i64> {
+        let sends_only_watermark = self.has_buffers && !(self.has_aggregates || self.graph.has_cuts);
+        if sends_only_watermark && !self.is_watermark_awaited && self.is_loaded && self.graph.limits.awaits_upstream {
+            return Some(i64::MAX);
+        }
         self.final_windows.as_ref().filter(|_| self.is_loaded)?.next_trigger(dataflow.vertices[VERTEX].output.watermark)
     }
 

@@ -54,11 +54,6 @@ pub(super) struct Boundaries {
     candidates: BTreeMap<Task, bool>,
 }
 
-fn decode_waiting(entry: &[u8]) -> Result<(i64, Report), CorruptState> {
-    let mut reader = Reader::new(entry);
-    Ok((reader.int()?, Report::decode(reader.take(reader.remaining())?)?))
-}
-
 impl Boundaries {
     pub(super) fn new(scans: Vec<StageId>) -> Boundaries {
         Boundaries { scans, current: Arc::default(), sources: BTreeMap::new(), candidates: BTreeMap::new() }
@@ -111,30 +106,29 @@ impl Boundaries {
 
     /// Stores a report, which has this offset in the sequencer's log.
     pub(super) fn push(&mut self, offset: i64, report: &Report, store: &mut Store) -> Result<(), StageError> {
-        let (task, mut entry) = (report.step.sender, Vec::new());
-        put_int(&mut entry, offset);
-        entry.extend(report.encode());
+        let task = report.step.sender;
         let source = self.sources.entry(task).or_default();
         let previous = std::mem::replace(&mut source.reported, report.position.unwrap_or_default());
-        // A savepoint waits for no boundary, and none would reach the steps that a rollback has left.
-        self.candidates.insert(task, barrier_of(report).is_some() || source.reported.offset < previous.offset);
-        source.waiting.push(store, Area::Beyond.of(task.id()), &entry)
+        // A barrier is at a boundary itself, and none would reach the steps that a rollback has left.
+        let is_barrier = barrier_of(report).is_some() || report.cut_barrier.is_some();
+        self.candidates.insert(task, is_barrier || source.reported.offset < previous.offset);
+        source.waiting.push(store, Area::Beyond.of(task.id()), &report.encode_with_offset(offset))
     }
 
-    /// Removes the next report that precedes the boundary.
-    pub(super) fn next_admitted(&mut self, store: &mut Store) -> Result<Option<Report>, StageError> {
+    /// Removes the next report that precedes the boundary, and returns it after its offset.
+    pub(super) fn next_admitted(&mut self, store: &mut Store) -> Result<Option<(i64, Report)>, StageError> {
         while let Some((&task, &admits_all)) = self.candidates.first_key_value() {
             let (end, place) = (self.end_of(task), Area::Beyond.of(task.id()));
             // Until the first boundary, all cuts are partial, so a snapshot need not wait in the receivers.
             let is_first = !self.current.ends.contains_key(&task.stage);
             let source = self.sources.entry(task).or_default();
             if let Some(entry) = source.waiting.first(store, place)? {
-                let (_, report) = decode_waiting(&entry)?;
+                let (offset, report) = Report::decode_with_offset(&entry)?;
                 let position = report.position.unwrap_or_default();
                 if admits_all || is_first || end.is_some_and(|end| position.offset <= end) {
                     source.admitted = position;
                     source.waiting.remove_first(store, place)?;
-                    return Ok(Some(report));
+                    return Ok(Some((offset, report)));
                 }
             }
             self.candidates.pop_first();
@@ -147,7 +141,7 @@ impl Boundaries {
         let mut offsets = Vec::new();
         for (task, source) in &self.sources {
             if let Some(entry) = source.waiting.first(store, Area::Beyond.of(task.id()))? {
-                offsets.push(decode_waiting(&entry)?.0);
+                offsets.push(Report::decode_with_offset(&entry)?.0);
             }
         }
         Ok(offsets.into_iter().min())

@@ -8,20 +8,23 @@
 
 mod alignment;
 mod boundaries;
+mod cut_barriers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use leat_plan::graph::{Layout, NodeKind, StageId};
+use leat_plan::graph::{CLOCK_INTERVAL_MS, Layout, NodeKind, StageId};
 use leat_protocol::records::RecordIter;
 use leat_rows::codec::{CorruptState, Reader, put_int, put_uint};
 use leat_state::{Entries, Store};
 
-use self::alignment::Alignment;
+use self::alignment::{Aligned, Alignment};
 use self::boundaries::Boundaries;
 pub use self::boundaries::{Boundary, BoundaryDemand};
+use self::cut_barriers::BarrierCut;
+pub use self::cut_barriers::CutBarriers;
 use super::Area;
-use super::message::{Cut, Report, Step, Task, put_list, put_partition, read_list, read_partition};
+use super::message::{CLOCK_DUE, Cut, Report, Step, Task, put_list, put_partition, read_list, read_partition};
 use crate::graph_stage::StageConfig;
 use crate::graph_stage::exchange::emission;
 use crate::graph_stage::message::{self, Body};
@@ -44,6 +47,10 @@ struct Stage {
     senders: BTreeSet<StageId>,
     /// The stage that writes the results has nothing to report.
     reports: bool,
+    /// It has a temporal filter.
+    reads_clock: bool,
+    /// It computes the table of a lookup join, so its steps come first in a cut.
+    is_lookup_table: bool,
     /// The first cut that it has not been sent.
     next_cut: u64,
 }
@@ -70,6 +77,10 @@ pub(in crate::graph_stage) struct Sequencer {
     /// The partial cuts that the last stage has not been sent, and its partitions whose last cut was partial.
     partial_cuts: VecDeque<Range<u64>>,
     keeping_partitions: BTreeSet<i32>,
+    /// The time of the last tick, the last that went into a cut as `NOW()`, and whether a temporal filter waits for a later one.
+    wall_ms: i64,
+    clock_ms: i64,
+    is_clock_due: bool,
     entry: Option<RecordIter>,
     /// Within an entry: the sources may have reached their boundary, and a tick has arrived.
     has_advanced: bool,
@@ -90,12 +101,22 @@ impl Stage {
     fn receives(&self, broadcast: &[u8]) -> bool {
         message::decode(broadcast).is_ok_and(|(channel, _)| self.slots.contains(&channel.slot))
     }
+
+    /// Removes the clock of its next cut.
+    fn take_clock(&self, store: &mut Store) -> Result<Option<i64>, StageError> {
+        let (place, key, mut value) = (Area::Clocks.of(self.id as u64), key(self.next_cut, 0), Vec::new());
+        if !self.reads_clock || !store.get(place.group(), &key, &mut value)? {
+            return Ok(None);
+        }
+        store.delete(place.group(), &key)?;
+        Ok(Some(i64::from_be_bytes(value.try_into().map_err(|_| CorruptState("a clock of the sequencer is invalid"))?)))
+    }
 }
 
 impl Sequencer {
     pub(in crate::graph_stage) fn new(config: &StageConfig) -> Sequencer {
         let (graph, source_count) = (&config.graph, config.graph.scans().count());
-        let layout = Layout::new(graph, config.output_partitions);
+        let (layout, [_, lookup_tables]) = (Layout::new(graph, config.output_partitions), graph.lookup_stages());
         let stage = |id: StageId| {
             let nodes = graph.nodes.iter().enumerate();
             let exchanges = nodes.filter(|(_, node)| node.stage == id && matches!(node.kind, NodeKind::Exchange(_)));
@@ -105,6 +126,11 @@ impl Sequencer {
                 slots: exchanges.clone().map(|(node, _)| graph.slot(node)).collect(),
                 senders: exchanges.flat_map(|(_, node)| &node.inputs).map(|&input| graph.nodes[input].stage).collect(),
                 reports: id != graph.last_stage(),
+                reads_clock: graph
+                    .nodes
+                    .iter()
+                    .any(|it| it.stage == id && matches!(it.kind, NodeKind::TemporalFilter(_))),
+                is_lookup_table: lookup_tables.contains(&id),
                 next_cut: 1,
             }
         };
@@ -115,7 +141,7 @@ impl Sequencer {
             steps_max: if config.writes_every_update() { 1 } else { STEPS_MAX },
             report_count: 0,
             applied: BTreeMap::new(),
-            alignment: Alignment::new(source_count),
+            alignment: Alignment::new(source_count, graph.cut_scans()),
             savepoints: VecDeque::new(),
             boundaries: Some(config.boundary_scans().to_vec()).filter(|it| !it.is_empty()).map(Boundaries::new),
             ..Sequencer::default()
@@ -128,11 +154,11 @@ impl Sequencer {
 
     /// Whether a tick would end a cut.
     pub(in crate::graph_stage) fn has_open_cut(&self) -> bool {
-        self.open_steps > 0 || (self.has_unwritten && self.is_whole())
+        self.open_steps > 0 || self.is_clock_due || (self.has_unwritten && self.is_whole())
     }
 
-    pub(in crate::graph_stage) fn push_tick(&mut self) {
-        self.has_tick = true;
+    pub(in crate::graph_stage) fn push_tick(&mut self, wall_ms: i64) {
+        (self.has_tick, self.wall_ms) = (true, wall_ms);
     }
 
     pub(in crate::graph_stage) fn push_boundary(&mut self, boundary: &Boundary) {
@@ -144,7 +170,17 @@ impl Sequencer {
     }
 
     pub(in crate::graph_stage) fn pending_offset(&self) -> Option<i64> {
-        self.pending_offset
+        let after_barrier = self.alignment.cut_barriers.first_cut().map(|cut| cut.offset);
+        [self.pending_offset, self.alignment.held_offset(), after_barrier].into_iter().flatten().min()
+    }
+
+    pub(in crate::graph_stage) fn cut_barriers(&self) -> CutBarriers {
+        let last_stage = self.stages.iter().find(|stage| !stage.reports);
+        self.alignment.cut_barriers.status(last_stage.map_or(0, |stage| stage.next_cut))
+    }
+
+    pub(in crate::graph_stage) fn release(&mut self, cut_barrier: u64) {
+        self.alignment.release(cut_barrier);
     }
 
     /// Whether the open cut ends at the boundaries of its sources.
@@ -152,8 +188,21 @@ impl Sequencer {
         self.boundaries.as_ref().is_none_or(|boundaries| boundaries.is_whole() && self.alignment.is_empty())
     }
 
-    fn start_next_cut(&mut self) {
+    /// Also gives the ending cut a new value of `NOW()`, if one is due.
+    fn start_next_cut(&mut self, store: &mut Store) -> Result<(), StageError> {
+        let interval_ms = if std::mem::take(&mut self.is_clock_due) { 1 } else { CLOCK_INTERVAL_MS };
+        if self.wall_ms.saturating_sub(self.clock_ms) >= interval_ms {
+            self.clock_ms = self.wall_ms;
+            for stage in self.stages.iter().filter(|stage| stage.reads_clock) {
+                store.put(
+                    Area::Clocks.of(stage.id as u64).group(),
+                    &key(self.open_cut, 0),
+                    &self.clock_ms.to_be_bytes(),
+                )?;
+            }
+        }
         (self.open_cut, self.open_steps) = (self.open_cut + 1, 0);
+        Ok(())
     }
 
     fn end_cut(&mut self, store: &mut Store) -> Result<(), StageError> {
@@ -166,8 +215,16 @@ impl Sequencer {
         } else if let Some(boundaries) = &self.boundaries {
             (self.has_unwritten, self.pending_offset) = (false, boundaries.first_waiting_offset(store)?);
         }
-        self.start_next_cut();
-        Ok(())
+        self.start_next_cut(store)
+    }
+
+    /// The sources have their barriers at boundaries, so the cut is never partial. `offset` is that of the last one.
+    fn end_cut_at_barrier(&mut self, id: u64, offset: i64, store: &mut Store) -> Result<(), StageError> {
+        let waiting = self.boundaries.as_ref().map(|it| it.first_waiting_offset(store)).transpose()?.flatten();
+        let offset = [waiting, self.alignment.held_offset()].into_iter().flatten().fold(offset, i64::min);
+        self.pending_offset = self.pending_offset.map(|_| offset);
+        self.alignment.cut_barriers.push_cut(BarrierCut { id, number: self.open_cut, offset });
+        self.start_next_cut(store)
     }
 
     pub(in crate::graph_stage) fn aligning_savepoint(&self) -> Option<u64> {
@@ -185,7 +242,7 @@ impl Sequencer {
         out: &mut Vec<Emission>,
     ) -> Result<Fed, StageError> {
         if let Some(report) = self.alignment.next_released(store)? {
-            self.admit(Report::decode(&report)?, store)?;
+            self.admit(report, store)?;
         } else if let Some(boundaries) = &mut self.boundaries
             && let Some(report) = boundaries.next_admitted(store)?
         {
@@ -217,29 +274,38 @@ impl Sequencer {
     }
 
     fn receive(&mut self, offset: i64, value: &[u8], store: &mut Store) -> Result<(), StageError> {
+        if value == CLOCK_DUE {
+            self.is_clock_due = true;
+            return Ok(());
+        }
         let report = Report::decode(value)?;
         let is_source = self.stages.iter().all(|stage| stage.id != report.step.sender.stage);
-        let Some(boundaries) = self.boundaries.as_mut().filter(|_| is_source) else { return self.admit(report, store) };
+        let Some(boundaries) = self.boundaries.as_mut().filter(|_| is_source) else {
+            return self.admit((offset, report), store);
+        };
         self.pending_offset.get_or_insert(offset);
         if report.position.is_some() {
             return boundaries.push(offset, &report, store);
         }
         self.has_unwritten = true;
-        self.admit(report, store)
+        self.admit((offset, report), store)
     }
 
-    fn admit(&mut self, report: Report, store: &mut Store) -> Result<(), StageError> {
+    fn admit(&mut self, (offset, report): (i64, Report), store: &mut Store) -> Result<(), StageError> {
         if report.cut != 0 {
             self.applied.insert(report.step.sender, report.cut);
         }
-        let (reports, savepoint) = self.alignment.admit(report, store)?;
+        let (reports, aligned) = self.alignment.admit((offset, report), store)?;
         reports.iter().try_for_each(|report| self.add(report, store))?;
-        if let Some(savepoint) = savepoint {
+        match aligned {
             // It is never partial, since a savepoint has no changes that a sink keeps.
-            self.savepoints.push_back((savepoint, self.open_cut));
-            self.start_next_cut();
-        } else if self.open_steps >= self.steps_max {
-            self.end_cut(store)?;
+            Some(Aligned::Savepoint(savepoint)) => {
+                self.savepoints.push_back((savepoint, self.open_cut));
+                self.start_next_cut(store)?;
+            }
+            Some(Aligned::CutBarrier(id)) => self.end_cut_at_barrier(id, offset, store)?,
+            None if self.open_steps >= self.steps_max => self.end_cut(store)?,
+            None => {}
         }
         Ok(())
     }
@@ -250,7 +316,7 @@ impl Sequencer {
         if self.stages.iter().all(|stage| stage.id != sender.stage) {
             return self.open_cut;
         }
-        // The results of a tick must be in every cut that their task applies later, above all in a savepoint's.
+        // A step between two cuts must be in every cut that their task applies later, above all in a savepoint's.
         let own = if report.cut == 0 { self.applied.get(&sender).map_or(1, |cut| cut + 1) } else { report.cut };
         let receivers = self.stages.iter().filter(|stage| stage.senders.contains(&sender.stage));
         receivers.map(|stage| stage.next_cut).fold(own, u64::max).min(self.open_cut)
@@ -276,7 +342,9 @@ impl Sequencer {
         let mut unapplied: Vec<(StageId, u64)> = Vec::new();
         for (index, stage) in self.stages.iter().enumerate() {
             let senders = unapplied.iter().filter(|(sender, _)| stage.senders.contains(sender));
-            if stage.next_cut < senders.map(|(_, cut)| *cut).fold(self.open_cut, u64::min) {
+            let barrier = self.alignment.cut_barriers.first_cut().filter(|_| !stage.reports);
+            let end = barrier.map_or(self.open_cut, |cut| cut.number + 1);
+            if stage.next_cut < senders.map(|(_, cut)| *cut).fold(end, u64::min) {
                 return Ok(Some(index));
             }
             unapplied.push((stage.id, self.first_unapplied_cut(stage, store)?));
@@ -299,6 +367,7 @@ impl Sequencer {
     }
 
     fn send_next_cut(&mut self, stage: usize, store: &mut Store, out: &mut Vec<Emission>) -> Result<(), StageError> {
+        let lookup_tables = Vec::from_iter(self.stages.iter().filter(|it| it.is_lookup_table).map(|it| it.id));
         let stage = &mut self.stages[stage];
         let (number, place, mut page) = (stage.next_cut, Area::Steps.of(stage.id as u64), Entries::default());
         let (mut steps, mut broadcasts) = (BTreeMap::<i32, Vec<Step>>::new(), BTreeMap::new());
@@ -327,11 +396,13 @@ impl Sequencer {
         if is_partial && self.partial_cuts.front().is_some_and(|cuts| cuts.end == number + 1) {
             self.partial_cuts.pop_front();
         }
-        let mut cut = Cut { number, steps: Vec::new(), broadcasts: broadcasts.into_values().collect(), is_partial };
+        let (broadcasts, clock_ms) = (broadcasts.into_values().collect(), stage.take_clock(store)?);
+        let mut cut = Cut { number, steps: Vec::new(), broadcasts, is_partial, clock_ms };
         for (partition, index) in stage.partitions.clone().zip(0..) {
             cut.steps = steps.remove(&partition).unwrap_or_default();
+            cut.steps.sort_by_key(|step| !lookup_tables.contains(&step.sender.stage));
             let must_write = !is_partial && self.keeping_partitions.remove(&partition);
-            if must_write || !cut.steps.is_empty() || !cut.broadcasts.is_empty() {
+            if must_write || !cut.steps.is_empty() || !cut.broadcasts.is_empty() || clock_ms.is_some() {
                 out.push(emission(partition, cut.encode()));
                 self.keeping_partitions.extend(is_partial.then_some(partition));
                 if stage.reports {
@@ -356,6 +427,8 @@ impl Sequencer {
             put_uint(out, cut);
         });
         self.alignment.save(&mut state);
+        [self.wall_ms, self.clock_ms].into_iter().for_each(|ms| put_int(&mut state, ms));
+        state.push(self.is_clock_due.into());
         if let Some(boundaries) = &self.boundaries {
             boundaries.save(&mut state);
             state.push(self.has_unwritten.into());
@@ -377,6 +450,7 @@ impl Sequencer {
             self.applied = read_list(reader, |reader| Ok((Task::read(reader)?, reader.uint()?)))?;
             self.savepoints = read_list(reader, |reader| Ok((reader.uint()?, reader.uint()?)))?;
             self.alignment.restore(reader)?;
+            (self.wall_ms, self.clock_ms, self.is_clock_due) = (reader.int()?, reader.int()?, reader.byte()? != 0);
             if let Some(boundaries) = &mut self.boundaries {
                 boundaries.restore(reader)?;
                 self.has_unwritten = reader.byte()? != 0;
@@ -390,42 +464,4 @@ impl Sequencer {
 }
 
 #[cfg(test)]
-mod tests {
-    use leat_state::Backend;
-
-    use super::*;
-
-    #[test]
-    fn the_results_of_a_tick_go_into_the_cut_that_their_task_applies_next() {
-        let stage = |id: StageId| Stage {
-            id,
-            partitions: id as i32 - 1..id as i32,
-            slots: Vec::new(),
-            senders: BTreeSet::from([id - 1]),
-            reports: id == 1,
-            next_cut: 1,
-        };
-        let mut sequencer = Sequencer {
-            stages: vec![stage(1), stage(2)],
-            open_cut: 1,
-            open_steps: 0,
-            steps_max: 1,
-            report_count: 0,
-            applied: BTreeMap::new(),
-            alignment: Alignment::new(1),
-            ..Sequencer::default()
-        };
-        let (mut store, mut out) = (Store::new(Backend::in_memory(1 << 20)), Vec::new());
-        let step = |stage, number| Step { sender: Task { stage, partition: 0 }, number };
-        // A source's step, then a tick of its receiver, and then that receiver's report of the first cut.
-        for (step, cut, targets) in [(step(0, 1), 0, vec![0]), (step(1, 1), 0, vec![1]), (step(1, 2), 1, Vec::new())] {
-            sequencer.admit(Report { step, cut, targets, broadcasts: Vec::new(), position: None }, &mut store).unwrap();
-            while sequencer.feed(&mut store, &mut out).unwrap() != Fed::Nothing {}
-        }
-        let cuts = Vec::from_iter(out.iter().map(|it| Cut::decode(it.value.as_ref().unwrap()).unwrap().unwrap()));
-        assert_eq!(
-            Vec::from_iter(cuts.iter().map(|cut| (cut.number, cut.steps[0]))),
-            [(1, step(0, 1)), (1, step(1, 1))]
-        );
-    }
-}
+mod tests;

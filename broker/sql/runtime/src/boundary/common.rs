@@ -1,0 +1,163 @@
+//! A boundary at which several topics have the results of the same cut of their sources.
+//!
+//! The requester commits a *cut barrier* to those sources. Each pipeline on the way ends a cut at it, and passes it on
+//! to its output while its gate holds it at that cut.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use futures_util::future::try_join_all;
+use leat_metadata::Image;
+use leat_node::clock::now_ms;
+use leat_operators::CutBarrier;
+use leat_operators::stage::Barrier;
+use leat_pipeline::operator::{Control, SavepointBarrier};
+use leat_plan::Stage;
+use leat_protocol::Uuid;
+use leat_sql_catalog::Catalog;
+
+use super::gate::Moment;
+use super::request::{catch_up, current_ends};
+use super::{Ends, NoBoundary, Upstream, Writer, request};
+use crate::Pipelines;
+
+/// The ids of barriers start with the time, so that the older of two wins.
+const RANDOM_ID_BITS: u32 = 20;
+
+/// A request for the ends of one of [`Upstream::groups`].
+#[derive(Debug)]
+pub struct CommonRequest {
+    /// The pipeline that reads them.
+    pub reader: u64,
+    pub topics: BTreeSet<Uuid>,
+    /// The barrier of this savepoint of the reader is committed exactly at the boundary. After an error, some partitions
+    /// may have it.
+    pub savepoint: Option<u64>,
+    /// The pipelines on the way may be behind. Those would hold back their own results while they wait for a barrier.
+    pub catches_up_first: bool,
+}
+
+/// The topics that have one writer, or one topic without.
+#[derive(Debug, Default)]
+struct Part {
+    writer: Option<Writer>,
+    /// The writer ends a cut at the barrier.
+    is_at_barrier: bool,
+    /// Each with the pipelines that get the barrier through it.
+    topics: BTreeMap<Uuid, Vec<u64>>,
+}
+
+impl CommonRequest {
+    /// The ends include everything that was acknowledged before the call.
+    pub async fn find(&self, pipelines: &Pipelines, timeout: Duration) -> Result<BTreeMap<Uuid, Ends>, NoBoundary> {
+        let image = pipelines.server.image();
+        let catalog = pipelines.catalog(&image);
+        let parts = self.parts(&image, &catalog);
+        let mut writers = parts.iter().filter_map(|part| part.writer.as_ref());
+        if let Some(paused) = writers.find(|writer| writer.is_paused && writer.is_pipeline()) {
+            return Err(NoBoundary::Halted(paused.clone()));
+        }
+        if self.catches_up_first && (parts.len() > 1 || self.savepoint.is_some()) {
+            let deadline = Instant::now() + timeout;
+            try_join_all(parts.iter().map(|part| part.catch_up(pipelines, &catalog, deadline))).await?;
+        }
+        // The number of a savepoint is lower than all other ids. Its barrier cannot be repeated at another cut.
+        let random = Uuid::new_v4().as_u64_pair().0 >> (64 - RANDOM_ID_BITS);
+        let id = self.savepoint.unwrap_or(now_ms().unsigned_abs() << RANDOM_ID_BITS | random);
+        let deadline = Instant::now() + timeout;
+        let ends = try_join_all(parts.iter().map(|part| self.ends_of(pipelines, (&image, part), id, deadline))).await?;
+        Ok(ends.into_iter().flatten().filter(|(topic, _)| self.topics.contains(topic)).collect())
+    }
+
+    /// The ends as they are, if all topics are the results of one pipeline. Once it has halted, it gives no boundary.
+    pub(crate) async fn ends_of_one_pipeline(&self, pipelines: &Pipelines) -> Option<BTreeMap<Uuid, Ends>> {
+        let image = pipelines.server.image();
+        let parts = self.parts(&image, &pipelines.catalog(&image));
+        let [Part { writer: Some(writer), .. }] = &parts[..] else { return None };
+        if writer.pipeline.is_none() && self.topics.len() > 1 {
+            return None;
+        }
+        let ends = try_join_all(self.topics.iter().map(|&topic| current_ends(&pipelines.server, topic, None))).await;
+        Some(self.topics.iter().copied().zip(ends.ok()?).collect())
+    }
+
+    /// Those that end a cut at the barrier come first, so that their requests arrive before it.
+    fn parts(&self, image: &Image, catalog: &Catalog) -> Vec<Part> {
+        let topics = Vec::from_iter(self.topics.iter().copied());
+        let (upstream, mut parts) = (Upstream::new(image, catalog, topics.clone()), BTreeMap::new());
+        let mut pending = Vec::from_iter(topics.iter().map(|&topic| (topic, None)));
+        while let Some((topic, reader)) = pending.pop() {
+            let origin = upstream.origin(topic);
+            let part = parts.entry(origin.key).or_insert_with(|| {
+                let (writer, is_at_barrier) = (origin.writer.clone(), upstream.needs_barrier(origin, &topics));
+                let pipeline = writer.as_ref().and_then(|writer| writer.pipeline);
+                pending.extend(origin.inputs.iter().filter(|_| is_at_barrier).map(|&input| (input, pipeline)));
+                Part { writer, is_at_barrier, ..Part::default() }
+            });
+            part.topics.entry(topic).or_default().extend(reader);
+        }
+        let mut parts = Vec::from_iter(parts.into_values());
+        parts.sort_by_key(|part| !part.is_at_barrier);
+        parts
+    }
+
+    async fn ends_of(
+        &self,
+        pipelines: &Pipelines,
+        (image, part): (&Image, &Part),
+        id: u64,
+        deadline: Instant,
+    ) -> Result<Vec<(Uuid, Ends)>, NoBoundary> {
+        let partitions =
+            |image: &Image, topic| image.topic_by_id(topic).map_or(0, |it| it.partition_count().unsigned_abs());
+        let punctuation = |(&topic, readers): (&Uuid, &Vec<u64>)| {
+            let (pipeline, inputs) = (self.reader, partitions(image, topic));
+            let savepoint = self.savepoint.filter(|_| self.topics.contains(&topic));
+            let control = if readers.is_empty() {
+                savepoint.map(|savepoint| {
+                    Control::Barrier(SavepointBarrier { pipeline, barrier: Barrier { savepoint, inputs } })
+                })
+            } else {
+                let (barrier, savepoint) = (CutBarrier { id, partitions: inputs }, savepoint.unwrap_or(0));
+                Some(Control::CutBarrier { pipeline, barrier, savepoint, offset: i64::MAX, readers: readers.clone() })
+            };
+            (topic, control)
+        };
+        let topics = Vec::from_iter(part.topics.iter().map(punctuation));
+        let ends = if part.writer.is_some() {
+            let moment = if part.is_at_barrier { Moment::AtBarrier(id) } else { Moment::Next };
+            request(pipelines, &topics, moment, deadline).await?
+        } else {
+            let ends = topics.iter().map(|(topic, control)| current_ends(&pipelines.server, *topic, control.as_ref()));
+            try_join_all(ends).await.map_err(|error| NoBoundary::Unavailable(error.to_string()))?
+        };
+        // Some pipelines may have read a partition that has no barrier.
+        let current = pipelines.server.image();
+        if part.topics.keys().any(|&topic| partitions(image, topic) != partitions(&current, topic)) {
+            return Err(NoBoundary::Unavailable("partitions were added".to_owned()));
+        }
+        Ok(part.topics.keys().copied().zip(ends).collect())
+    }
+}
+
+impl Part {
+    /// Waits until a writer that gets the barrier has read what its sources have now, or another one gives a boundary.
+    async fn catch_up(&self, pipelines: &Pipelines, catalog: &Catalog, deadline: Instant) -> Result<(), NoBoundary> {
+        let Some(writer) = &self.writer else { return Ok(()) };
+        if !self.is_at_barrier {
+            let topics = Vec::from_iter(self.topics.keys().map(|&topic| (topic, None)));
+            return request(pipelines, &topics, Moment::Next, deadline).await.map(drop);
+        }
+        let Some(entry) = writer.pipeline.and_then(|number| catalog.by_number(number)) else { return Ok(()) };
+        for (scan, topic) in entry.statement.topics.iter().flat_map(|topics| topics.inputs()).enumerate() {
+            let Some(stage) = Stage::of_scan(scan) else { continue };
+            let caught_up = catch_up(pipelines, (entry.statement.number, stage), topic, false);
+            match tokio::time::timeout_at(deadline.into(), caught_up).await {
+                Ok(Ok(outcome)) if outcome.is_continue() => {}
+                Ok(Ok(_)) => return Err(NoBoundary::Halted(writer.clone())),
+                _ => return Err(NoBoundary::Timeout(writer.clone())),
+            }
+        }
+        Ok(())
+    }
+}
