@@ -267,6 +267,11 @@ async fn a_statement_that_reads_nanoseconds_also_compares_them() {
         ),
         ("SELECT SUM(s->x) FROM (SELECT DISTINCT STRUCT(x := b, y := 1) AS s FROM trades) AS d", 5),
         // These take only microseconds.
+        ("SELECT SUM(a) FROM trades GROUP BY a + INTERVAL '1' SECOND", 20),
+        ("SELECT SUM(a) FROM trades GROUP BY COALESCE(a, TIMESTAMP '2000-01-01 00:00:00')", 20),
+        ("SELECT SUM(a) FROM trades WHERE a >= COALESCE(b, TIMESTAMP '9999-01-01 00:00:00')", 20),
+        ("SELECT SUM(a) FROM trades WHERE COALESCE(a + INTERVAL '200000' DAY, b) > b", 20),
+        ("SELECT SUM(a) FROM trades WHERE ARRAY[a] && ARRAY[b]", 20),
         ("SELECT SUM(a) FROM trades WHERE a = TIMESTAMP '1970-01-01 00:00:00'", 20),
         ("SELECT SUM(a) FROM trades WHERE CARDINALITY(ARRAY_DISTINCT(ARRAY[a, b])) = 1", 20),
         ("SELECT SUM(a) FROM trades HAVING CARDINALITY(MAP_KEYS(HISTOGRAM(a))) = 1", 20),

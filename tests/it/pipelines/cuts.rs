@@ -257,6 +257,44 @@ async fn two_declarations_of_a_topic_have_common_cuts_and_a_filter_between_gets_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_of_a_view_and_its_source_publishes_between_long_transactions() {
+    if skip_unless_leat("a_view_of_a_view_and_its_source_publishes_between_long_transactions") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let views = "CREATE MATERIALIZED VIEW paid AS SELECT payer, SUM(amount) AS amount, COUNT(*) AS n FROM transfers GROUP BY payer;
+        CREATE MATERIALIZED VIEW rest AS SELECT SUM(amount) AS balance, SUM(n) AS entries
+        FROM (SELECT -amount AS amount, n FROM paid UNION ALL SELECT amount, 1 FROM transfers) AS both_sides;";
+    fixture.execute(&format!("{TRANSFERS}{views}")).await;
+    let bootstrap = fixture.broker.bootstrap();
+    let producer = async |id: &str| {
+        Producer::builder().bootstrap(&bootstrap).transactional_id(id.to_owned()).build().await.expect("a producer")
+    };
+    let producers = [producer("even").await, producer("odd").await];
+    // One is always open, for longer than the first request for a barrier waits.
+    let write = async {
+        for round in 0.. {
+            let [next, previous] = [round, round + 1].map(|it: i32| &producers[it as usize % 2]);
+            next.begin_transaction().expect("a transaction");
+            send_all(next, transfers(round, 4)).await;
+            if round > 0 {
+                previous.commit_transaction().await.expect("a commit");
+            }
+            tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        }
+    };
+    let value = |record: &leat_client::ConsumerRecord| serde_json::from_slice::<Json>(record.value.as_ref()?).ok();
+    let sums = |all: &[leat_client::ConsumerRecord]| {
+        Vec::from_iter(all.iter().filter_map(value).filter(|it| !it["entries"].is_null()))
+    };
+    tokio::select! {
+        () = write => {}
+        all = read(&bootstrap, "rest", |all| sums(all).len() >= 3) => assert!(sums(&all).iter().all(|it| it["balance"] == 0)),
+    }
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_paused_view_has_the_rows_of_one_cut() {
     if skip_unless_leat("a_paused_view_has_the_rows_of_one_cut") {
         return;

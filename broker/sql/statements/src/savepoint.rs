@@ -29,11 +29,8 @@ use leat_node::server::Server;
 use leat_sql_runtime::boundary::{CommonRequest, NoBoundary, Upstream};
 use leat_sql_runtime::{Catalog, Pipelines, inputs, punctuate};
 
-/// How long a savepoint waits for the writer of a source to end its cut or transaction.
-const BOUNDARY_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// How long a pipeline's stages may take to restore from a savepoint, or go without saving more of
-/// one.
+/// one, and how long it waits for the writer of a source to end its cut or transaction.
 const SAVEPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often a barrier is sent to an input again. A barrier can be lost if the pipeline had not yet
@@ -273,8 +270,12 @@ async fn send_barriers_at_boundaries(
     let inputs = savepoint.pipeline.topics.iter().flat_map(|topics| topics.inputs()).enumerate();
     let topics = Vec::from_iter(inputs.filter(|(scan, _)| graph.boundary_scans.contains(scan)).map(|(_, topic)| topic));
     for topics in Upstream::new(&image, &pipelines.catalog(&image), topics.clone()).groups(topics) {
-        let request = CommonRequest { reader, topics, savepoint: Some(savepoint.number), catches_up_first: true };
-        let reason = match request.find(pipelines, BOUNDARY_TIMEOUT).await {
+        let request = CommonRequest { reader, topics, savepoint: Some(savepoint.number) };
+        let commit = async {
+            request.catch_up(pipelines, SAVEPOINT_TIMEOUT).await?;
+            request.find(pipelines, SAVEPOINT_TIMEOUT).await
+        };
+        let reason = match commit.await {
             Ok(_) | Err(NoBoundary::Halted(_) | NoBoundary::NoWriter) => continue,
             Err(NoBoundary::Timeout(writer)) => {
                 format!("{} has not completed a cut, a transaction or a snapshot", writer.name)

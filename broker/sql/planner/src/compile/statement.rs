@@ -226,10 +226,10 @@ fn compile_kind(
             }
             check_dropped_name(name, catalog)?;
             let delete_topic = *delete_topic
-                || *kind == ObjectKind::MaterializedView
                 || (matches!(kind, ObjectKind::Table | ObjectKind::Stream)
                     && catalog.find(name).is_some_and(|it| it.owns_topic))
-                || (*kind == ObjectKind::View && catalog.find(name).is_some_and(|it| it.is_materialized_view));
+                || (matches!(kind, ObjectKind::View | ObjectKind::MaterializedView)
+                    && catalog.find(name).is_some_and(|it| it.is_materialized_view));
             Action::Drop { kind: *kind, name: catalog_name(name, catalog), is_missing, delete_topic }
         }
         StatementKind::Advance { stream, to_ms } => {

@@ -33,8 +33,6 @@ pub struct CommonRequest {
     /// The barrier of this savepoint of the reader is committed exactly at the boundary. After an error, some partitions
     /// may have it.
     pub savepoint: Option<u64>,
-    /// The pipelines on the way may be behind. Those would hold back their own results while they wait for a barrier.
-    pub catches_up_first: bool,
 }
 
 /// The topics that have one writer, or one topic without.
@@ -48,18 +46,22 @@ struct Part {
 }
 
 impl CommonRequest {
+    /// Waits until a barrier is likely to pass quickly. A pipeline holds back its own results while it waits for one.
+    pub async fn catch_up(&self, pipelines: &Pipelines, timeout: Duration) -> Result<(), NoBoundary> {
+        let (image, deadline) = (pipelines.server.image(), Instant::now() + timeout);
+        let catalog = pipelines.catalog(&image);
+        let parts = self.parts(&image, &catalog);
+        let parts = parts.iter().filter(|_| parts.len() > 1 || self.savepoint.is_some());
+        try_join_all(parts.map(|part| part.catch_up(pipelines, &catalog, deadline))).await.map(drop)
+    }
+
     /// The ends include everything that was acknowledged before the call.
     pub async fn find(&self, pipelines: &Pipelines, timeout: Duration) -> Result<BTreeMap<Uuid, Ends>, NoBoundary> {
         let image = pipelines.server.image();
-        let catalog = pipelines.catalog(&image);
-        let parts = self.parts(&image, &catalog);
+        let parts = self.parts(&image, &pipelines.catalog(&image));
         let mut writers = parts.iter().filter_map(|part| part.writer.as_ref());
         if let Some(paused) = writers.find(|writer| writer.is_paused && writer.is_pipeline()) {
             return Err(NoBoundary::Halted(paused.clone()));
-        }
-        if self.catches_up_first && (parts.len() > 1 || self.savepoint.is_some()) {
-            let deadline = Instant::now() + timeout;
-            try_join_all(parts.iter().map(|part| part.catch_up(pipelines, &catalog, deadline))).await?;
         }
         // The number of a savepoint is lower than all other ids. Its barrier cannot be repeated at another cut.
         let random = Uuid::new_v4().as_u64_pair().0 >> (64 - RANDOM_ID_BITS);
@@ -141,14 +143,13 @@ impl CommonRequest {
 }
 
 impl Part {
-    /// Waits until a writer that gets the barrier has read what its sources have now, or another one gives a boundary.
+    /// Waits until the writer gives a boundary, and if it gets the barrier, has read what its sources have now.
     async fn catch_up(&self, pipelines: &Pipelines, catalog: &Catalog, deadline: Instant) -> Result<(), NoBoundary> {
         let Some(writer) = &self.writer else { return Ok(()) };
-        if !self.is_at_barrier {
-            let topics = Vec::from_iter(self.topics.keys().map(|&topic| (topic, None)));
-            return request(pipelines, &topics, Moment::Next, deadline).await.map(drop);
-        }
-        let Some(entry) = writer.pipeline.and_then(|number| catalog.by_number(number)) else { return Ok(()) };
+        request(pipelines, &Vec::from_iter(self.topics.keys().map(|&topic| (topic, None))), Moment::Next, deadline)
+            .await?;
+        let entry = writer.pipeline.filter(|_| self.is_at_barrier).and_then(|number| catalog.by_number(number));
+        let Some(entry) = entry else { return Ok(()) };
         for (scan, topic) in entry.statement.topics.iter().flat_map(|topics| topics.inputs()).enumerate() {
             let Some(stage) = Stage::of_scan(scan) else { continue };
             let caught_up = catch_up(pipelines, (entry.statement.number, stage), topic, false);

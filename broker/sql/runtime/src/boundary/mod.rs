@@ -24,7 +24,7 @@ use leat_storage::GroupId;
 pub use self::common::CommonRequest;
 use self::gate::Moment;
 pub use self::gate::{Gate, Gates};
-pub(crate) use self::request::BoundaryRequest;
+pub(crate) use self::request::{BARRIER_TIMEOUT_MAX, BoundaryRequest};
 pub use self::upstream::{Upstream, unaligned_sources_notice, with_boundary_scans};
 use crate::Pipelines;
 
@@ -185,7 +185,7 @@ async fn request(
         }
         let requested = writers.iter().zip(topics.iter().map(|(_, it)| it));
         let request = BoundaryRequest::new(requested, writer.pipeline, moment, deadline);
-        match request.send(pipelines, writer.group, deadline).await {
+        match request.send(pipelines, writer.group).await {
             Ok(Ok(ends)) => return Ok(ends),
             Ok(Err(stopped)) => {
                 let name = catalog.by_number(stopped).map(|entry| format!("pipeline {}", entry.statement.name));

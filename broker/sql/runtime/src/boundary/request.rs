@@ -22,6 +22,9 @@ use crate::{Error, Pipelines, StageReport, punctuate, reports};
 /// The longest that a request keeps a writer waiting, whatever its own timeout.
 const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
+/// The same for a cut barrier, which can be behind an open Kafka transaction. Kafka's limit for those is as long.
+pub(crate) const BARRIER_TIMEOUT_MAX: Duration = Duration::from_secs(900);
+
 /// From feature level 6.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct BoundaryRequest {
@@ -96,33 +99,36 @@ impl BoundaryRequest {
             punctuation: control.as_ref().map(|control| control.encode().1),
             projections: writer.projections.iter().map(projection).collect(),
         };
-        let timeout_ms = deadline.saturating_duration_since(Instant::now()).min(TIMEOUT_MAX).as_millis() as u64;
+        let timeout_ms = deadline.saturating_duration_since(Instant::now()).as_millis() as u64;
         let cut_barrier = if let Moment::AtBarrier(id) = moment { Some(id) } else { None };
         let precedes_pause = moment == Moment::BeforePause;
         BoundaryRequest { topics: topics.map(topic).collect(), pipeline, timeout_ms, cut_barrier, precedes_pause }
     }
 
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.timeout_ms).min(if self.cut_barrier.is_some() {
+            BARRIER_TIMEOUT_MAX
+        } else {
+            TIMEOUT_MAX
+        })
+    }
+
     /// Makes one attempt at the leader of a partition.
-    pub(super) async fn send(
-        self,
-        pipelines: &Pipelines,
-        group: Option<GroupId>,
-        deadline: Instant,
-    ) -> Result<Outcome<Vec<Ends>>, Error> {
+    pub(super) async fn send(self, pipelines: &Pipelines, group: Option<GroupId>) -> Result<Outcome<Vec<Ends>>, Error> {
         let server = &pipelines.server;
         let response = match group.and_then(|group| server.leader_of(group)).map_or(NO_LEADER, |it| it.leader) {
             NO_LEADER => return Err(unavailable("its writer has no leader")),
             leader if leader == server.node_id => self.serve(pipelines).await?,
             leader => {
-                let response = query::boundary::<BoundaryResponse>(server, leader, group, self);
-                tokio::time::timeout_at(deadline.into(), response).await.map_err(|_| timed_out())??
+                let timeout = self.timeout();
+                query::boundary::<BoundaryResponse>(server, leader, group, self, timeout).await?
             }
         };
         Ok(response.stopped.map_or_else(|| Ok(response.topics.into_iter().map(|it| it.offsets).collect()), Err))
     }
 
     pub(crate) async fn serve(&self, pipelines: &Pipelines) -> Result<BoundaryResponse, Error> {
-        let (server, timeout) = (&pipelines.server, Duration::from_millis(self.timeout_ms).min(TIMEOUT_MAX));
+        let (server, timeout) = (&pipelines.server, self.timeout());
         let ids = Vec::from_iter(self.topics.iter().map(|topic| uuid(&topic.id)));
         let stopped = self.pipeline.filter(|&pipeline| pipelines.status_board.has_stopped(pipeline));
         if stopped.is_some() && !ids.iter().any(|id| pipelines.gates.contains(id)) {

@@ -23,6 +23,8 @@ mod watch;
 
 use std::sync::Arc;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use leat_metadata::ApiError;
 use leat_node::inserts::MarkerOrder;
@@ -119,8 +121,12 @@ pub(crate) async fn boundary<R: Message + Default>(
     node: i32,
     group: Option<GroupId>,
     request: BoundaryRequest,
+    timeout: Duration,
 ) -> Result<R, Error> {
-    send(server, node, Request { group: group.map(Into::into), operation: Some(Operation::Boundary(request)) }).await
+    let request = Request { group: group.map(Into::into), operation: Some(Operation::Boundary(request)) };
+    let response =
+        server.peers.request_within(node, PeerRequest::Query(request.encode_to_vec().into()), timeout).await?;
+    R::decode(response.body).map_err(Error::ReportEncoding)
 }
 
 /// Handles [`PeerRequest::Query`].

@@ -19,16 +19,19 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use super::stall::is_long;
 use super::{ActiveTask, Task, TaskExit};
-use crate::boundary::{CommonRequest, Ends, Gate, NoBoundary, Upstream, Writer};
+use crate::boundary::{BARRIER_TIMEOUT_MAX, CommonRequest, Ends, Gate, NoBoundary, Upstream, Writer};
 use crate::reports;
 
 /// The boundaries of sources are this far apart, or as far as their partitions demand.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(250);
 
-/// The timeout doubles with each failure. A writer that is behind takes no new input while it is waited for.
+/// The timeout is twice the time that the last request has taken. A writer that is behind takes no new input while it is
+/// waited for.
 const TIMEOUT_MIN: Duration = Duration::from_secs(2);
-const TIMEOUT_MAX: Duration = Duration::from_secs(16);
+
+/// Pipelines that are further behind get no barrier.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(16);
 
 /// How often a boundary that the sources do not reach is compared with their logs, which a rollback can shorten.
 const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -216,18 +219,20 @@ impl Task {
             drop(timeout(ROLLBACK_CHECK_INTERVAL, demands.wait_for(is_reached)).await);
             let Some(demand) = demands.borrow().clone() else { continue };
             let started_at = Instant::now();
-            let shown = || failure.as_ref().filter(|(since, _)| is_long(*since)).map(|(_, reason)| reason.clone());
-            let mut ends =
-                match self.show_wait(self.find_ends(sources, &demand.current, limit, failure.is_some()), shown).await {
-                    Ok(ends) => ends,
-                    Err(reason) => {
-                        limit = TIMEOUT_MAX.min(limit * 2);
-                        failure = Some((failure.map_or(started_at, |(since, _)| since), reason));
-                        sleep(RETRY_BACKOFF).await;
-                        continue;
-                    }
-                };
-            (limit, failure) = (TIMEOUT_MIN, None);
+            let unknown = (started_at, "it waits for the writers of its sources to complete a cut".to_owned());
+            let shown = || Some(failure.as_ref().unwrap_or(&unknown)).filter(|it| is_long(it.0)).map(|it| it.1.clone());
+            let mut ends = match self
+                .show_wait(self.find_ends(sources, &demand.current, &mut limit, failure.is_some()), shown)
+                .await
+            {
+                Ok(ends) => ends,
+                Err(reason) => {
+                    failure = Some((failure.map_or(started_at, |(since, _)| since), reason));
+                    sleep(RETRY_BACKOFF).await;
+                    continue;
+                }
+            };
+            failure = None;
             let partitions: usize = ends.values().map(Vec::len).sum();
             ends.retain(|scan, ends| demand.current.ends.get(scan) != Some(ends));
             let is_rolled_back = ends.iter().any(|(scan, ends)| {
@@ -255,13 +260,22 @@ impl Task {
         &self,
         sources: &Sources,
         current: &Boundary,
-        limit: Duration,
+        limit: &mut Duration,
         has_failed: bool,
     ) -> Result<BTreeMap<usize, Ends>, String> {
         let is_first = sources.keys().any(|scan| !current.ends.contains_key(scan));
         let (reader, topics) = (self.id().pipeline, sources.values().copied().collect());
-        let request = CommonRequest { reader, topics, savepoint: None, catches_up_first: is_first || has_failed };
-        let ends = match request.find(&self.pipelines, limit).await {
+        let request = CommonRequest { reader, topics, savepoint: None };
+        let find = async {
+            if is_first || has_failed {
+                request.catch_up(&self.pipelines, CATCH_UP_TIMEOUT).await?;
+            }
+            let started_at = Instant::now();
+            let ends = request.find(&self.pipelines, *limit).await;
+            *limit = (2 * started_at.elapsed()).clamp(TIMEOUT_MIN, BARRIER_TIMEOUT_MAX);
+            ends
+        };
+        let ends = match find.await {
             Ok(ends) => ends,
             Err(NoBoundary::Halted(writer)) => {
                 // Nothing tells whether it has halted within a cut, and a new pipeline would show nothing until it resumes.

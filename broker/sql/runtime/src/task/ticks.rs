@@ -21,7 +21,7 @@ pub(super) const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// the writes of a pipeline grow with its partitions, and not with their square.
 const DEFERRAL_PER_TARGET: Duration = Duration::from_secs(1);
 
-/// The same for a flush that only passes the watermark on to another pipeline.
+/// The same for a flush that only passes the watermark on to the output, where a window may wait for it.
 const FORWARDING_DELAY_PER_TARGET: Duration = Duration::from_millis(25);
 
 fn duration_to_ms(duration: Duration) -> i64 {
@@ -52,8 +52,8 @@ impl ActiveTask<'_> {
     /// For how long the stage keeps them; `None` if it flushes as configured.
     pub(super) fn deferral(&self, watermark: i64) -> Option<Duration> {
         let per_target = match self.operator.next_trigger()? {
-            _ if self.is_deferred(watermark) => DEFERRAL_PER_TARGET,
             i64::MAX => FORWARDING_DELAY_PER_TARGET,
+            _ if self.is_deferred(watermark) => DEFERRAL_PER_TARGET,
             _ => return None,
         };
         Some(per_target.saturating_mul(self.many_targets()?))

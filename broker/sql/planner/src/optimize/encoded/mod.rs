@@ -13,10 +13,10 @@ use leat_plan::graph::{
 };
 use leat_plan::{Column, ColumnOrigin, Lag, Source};
 use leat_values::expr::Expr;
-use leat_values::value::Type;
+use leat_values::value::{Type, Value};
 
 use self::aggregated::{finished, variants_of_key};
-use self::nanos::Precision;
+use self::nanos::{ComputedColumns, Precision};
 pub(crate) use self::row::reads_encoded_field;
 use self::row::{Outcome, Row, shifted_time};
 use super::expressions::{map_references, passed_columns, push_columns, push_selection};
@@ -50,21 +50,27 @@ pub(crate) fn resolve(graph: &mut Graph, encoded_type: EncodedType<'_>) -> Vec<N
     let without = |mut lost: Vec<_>, mode| {
         Some(((0..ATTEMPTS_MAX).find_map(|_| attempt(graph, encoded_type, mode, &mut lost))?, lost))
     };
-    let Some((mut best, mut lost)) = without(Vec::new(), (Precision::Nowhere, true)) else { return vec![MISSED] };
+    let Some((mut best, mut lost)) = without(Vec::new(), (Precision::Nowhere, ComputedColumns::Shifted)) else {
+        return vec![MISSED];
+    };
     let mut is_inexact = best.outcome.reads_nanos.get();
     if is_inexact {
         // Shifted times keep their nanoseconds only if a conversion needs them, since those can overflow.
-        let modes = [Precision::Everywhere, Precision::Orders].into_iter().flat_map(|it| [(it, false), (it, true)]);
+        let modes = [Precision::Everywhere, Precision::Orders]
+            .into_iter()
+            .flat_map(|it| [(it, ComputedColumns::Chosen), (it, ComputedColumns::Shifted)]);
         let is_valid = |it: &Outcome| {
             it.miss_count <= best.outcome.miss_count && (it.precision == Precision::Orders || !it.has_mixed_keys.get())
         };
         if let Some(refined) = modes.filter_map(|mode| without(lost.clone(), mode)).find(|it| is_valid(&it.0.outcome)) {
-            ((best, lost), is_inexact) = (refined, false);
+            (best, lost) = refined;
+            let with_all = without(lost.clone(), (best.outcome.precision, ComputedColumns::All));
+            is_inexact = with_all.is_none_or(|it| it.0.outcome.nanos_count > best.outcome.nanos_count);
         }
     }
     // Pruning leaves a recursion all its columns, and computing an unused companion could fail.
     for column in best.recursive_columns.clone().into_iter().take(RECURSIVE_COLUMNS_MAX) {
-        let fewer = without([&lost[..], &[column]].concat(), (best.outcome.precision, best.outcome.keeps_shifts));
+        let fewer = without([&lost[..], &[column]].concat(), (best.outcome.precision, best.outcome.columns));
         if let Some(fewer) = fewer.filter(|it| it.0.outcome == best.outcome) {
             (best, lost) = fewer;
         }
@@ -90,10 +96,10 @@ struct Rewrite {
 fn attempt(
     graph: &Graph,
     encoded_type: EncodedType<'_>,
-    (precision, keeps_shifts): (Precision, bool),
+    (precision, columns): (Precision, ComputedColumns),
     lost: &mut Vec<(NodeId, usize)>,
 ) -> Option<Rewrite> {
-    let outcome = Outcome { precision, keeps_shifts, ..Outcome::default() };
+    let outcome = Outcome { precision, columns, ..Outcome::default() };
     let (mut rewritten, mut notices, mut recursive_columns) = (Graph::default(), Vec::new(), Vec::new());
     // For each node: its output without the companions, and with them after its own columns.
     let mut outputs: Vec<(NodeId, NodeId, Row<'_>)> = Vec::new();
@@ -244,8 +250,14 @@ fn rewrite(
         }
         NodeKind::Calc(calc) => {
             calc.filters.iter_mut().chain(&mut calc.projection).for_each(|expr| rows[0].resolve(expr));
-            let companion = |expr: &Expr| {
-                (shifted_time(expr).is_none() || outcome.keeps_shifts).then(|| rows[0].companion(expr))?
+            let companion = |expr: &Expr| match outcome.columns {
+                ComputedColumns::Chosen if shifted_time(expr).is_some() => None,
+                ComputedColumns::Chosen | ComputedColumns::Shifted => rows[0].companion(expr),
+                ComputedColumns::All => {
+                    let placeholder =
+                        || rows[0].may_have_nanos(expr).then_some((Expr::Literal(Value::Null), Type::BigInt));
+                    rows[0].companion(expr).or_else(placeholder)
+                }
             };
             [own(0..width), extend(&mut calc.projection, 0, companion)].concat()
         }

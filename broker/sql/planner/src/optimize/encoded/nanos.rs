@@ -32,6 +32,18 @@ pub(super) enum Precision {
     Everywhere,
 }
 
+/// Which columns with a computed time have a companion.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum ComputedColumns {
+    /// A choice among times that all have one.
+    #[default]
+    Chosen,
+    /// Also a shifted time, whose nanoseconds can overflow.
+    Shifted,
+    /// Any that may have nanoseconds. Such a graph only shows whether one of them is compared.
+    All,
+}
+
 /// Whether a companion of this type can have nanoseconds.
 pub(super) fn has_nanos(companion: &Type) -> bool {
     match companion {
@@ -150,14 +162,23 @@ impl Row<'_> {
         self.nanos(companion, Precision::Everywhere)
     }
 
-    /// The companion of a time, or of a value with times, that has nanoseconds.
+    /// The companion of a time, or of a value with times, that has nanoseconds. Those of a choice among shifted times
+    /// could overflow.
     fn exact(&self, value: &Expr) -> Option<(Expr, Type)> {
-        (self.outcome.precision != Precision::Nowhere).then(|| self.companion(value))?.filter(|it| has_nanos(&it.1))
+        let companion = (self.outcome.precision != Precision::Nowhere).then(|| self.companion(value))?;
+        companion.filter(|it| has_nanos(&it.1) && !chooses_shifted_time(value))
+    }
+
+    /// Whether a value can have nanoseconds, if only as one of the times that it is chosen from.
+    pub(super) fn may_have_nanos(&self, value: &Expr) -> bool {
+        self.exact(value).is_some()
+            || choices(value).into_iter().chain(shifted_time(value)).any(|it| self.may_have_nanos(it))
     }
 
     /// Notes that an operation takes only the microseconds of these values.
     fn note_inexact_values<'e>(&self, values: impl IntoIterator<Item = &'e Expr>) {
-        if values.into_iter().any(|it| self.nanos(self.exact(it), Precision::Orders).is_some()) {
+        if values.into_iter().any(|it| self.may_have_nanos(it)) {
+            self.outcome.nanos_count.update(|count| count + 1);
             self.outcome.has_inexact_key.set(true);
         }
     }
@@ -185,10 +206,9 @@ impl Row<'_> {
 
     /// Replaces a key by its nanoseconds. Those of a shifted time could overflow.
     fn refine_key(&self, key: &mut Expr, needed: Precision) {
-        if shifted_time(key).is_some() {
-            self.note_inexact_values([&*key]);
-        } else if let Some(nanos) = self.nanos(self.exact(key), needed) {
-            *key = nanos;
+        match self.nanos(self.exact(key).filter(|_| shifted_time(key).is_none()), needed) {
+            Some(nanos) => *key = nanos,
+            None => self.note_inexact_values([&*key]),
         }
     }
 
@@ -220,7 +240,7 @@ impl Row<'_> {
             // Nanoseconds never take a time up to the next microsecond.
             Expr::Compare(Comparison::Lt | Comparison::GtEq, time, bound)
             | Expr::Compare(Comparison::Gt | Comparison::LtEq, bound, time)
-                if self.exact(bound).is_none() && self.is_truncated(time) =>
+                if !self.may_have_nanos(bound) && self.is_truncated(time) =>
             {
                 return;
             }
@@ -236,7 +256,7 @@ impl Row<'_> {
     /// Whether at most one time with nanoseconds is in a sum, so that its microseconds are the exact value rounded down.
     fn is_truncated(&self, time: &Expr) -> bool {
         match (time, shifted_time(time)) {
-            (Expr::Arithmetic(.., other), _) if self.exact(other).is_some() => false,
+            (Expr::Arithmetic(.., other), _) if self.may_have_nanos(other) => false,
             (_, Some(operand)) => self.is_truncated(operand),
             _ => self.exact(time).is_none_or(|it| it.1 == Type::BigInt),
         }
@@ -246,11 +266,10 @@ impl Row<'_> {
         let Expr::Call(function, arguments, _) = call else { return };
         match (function.name(), &mut arguments[..]) {
             (_, [key]) if **function == DESCENDING => self.refine_key(key, Precision::Orders),
-            ("EPOCH_NS", [time]) => {
-                if let Some(nanos) = self.nanos(self.exact(time), Precision::Orders) {
-                    *call = nanos;
-                }
-            }
+            ("EPOCH_NS", [time]) => match self.nanos(self.exact(time), Precision::Orders) {
+                Some(nanos) => *call = nanos,
+                None => self.note_inexact_values([&*time]),
+            },
             ("NULLIF", [time, other]) => {
                 let (mut left, mut right) = (time.clone(), other.clone());
                 if self.refine_operands(vec![&mut left, &mut right]) && left != *time {
@@ -268,7 +287,7 @@ impl Row<'_> {
             }
             (
                 "ARRAY_DISTINCT" | "ARRAY_EXCEPT" | "ARRAY_INTERSECT" | "ARRAY_UNION" | "ARRAY_REMOVE"
-                | "ARRAY_REPLACE",
+                | "ARRAY_REPLACE" | "@>" | "<@" | "&&",
                 compared,
             ) => self.note_inexact_values(compared.iter().take(2)),
             _ => {}
@@ -320,6 +339,23 @@ impl Row<'_> {
         };
         keys.iter_mut().for_each(|key| self.refine_key(key, needed));
     }
+}
+
+/// The values of which an expression returns one, or makes an array.
+fn choices(expr: &Expr) -> Vec<&Expr> {
+    match expr {
+        Expr::Coalesce(values) | Expr::Array(values) => values.iter().collect(),
+        Expr::Case(branches, otherwise) => branches.iter().map(|it| &it.1).chain([&**otherwise]).collect(),
+        Expr::OrNull(value) => vec![value],
+        Expr::Call(function, values, _) if matches!(function.name(), "GREATEST" | "LEAST") => values.iter().collect(),
+        Expr::Call(function, values, _) if function.name() == "NULLIF" => values.iter().take(1).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn chooses_shifted_time(expr: &Expr) -> bool {
+    let is_shifted = |it: &Expr| shifted_time(it).is_some() || chooses_shifted_time(it);
+    shifted_time(expr).map_or_else(|| choices(expr).into_iter().any(is_shifted), chooses_shifted_time)
 }
 
 /// The nanoseconds of a time or an interval of any size.

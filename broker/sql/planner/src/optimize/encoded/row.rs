@@ -8,7 +8,7 @@ use leat_values::expr::{Expr, Lambda, LambdaOp, NumericType, Operator};
 use leat_values::value::{Type, Value};
 
 use super::aggregated::{finished, pair_of, unless_null};
-use super::nanos::{Precision, has_nanos};
+use super::nanos::{ComputedColumns, Precision, has_nanos};
 
 /// Starts the field names in the companion of a constructed struct, which has null for the fields without one.
 const PARTIAL_FIELD_PREFIX: &str = "_companion_";
@@ -42,8 +42,7 @@ pub(super) struct Outcome {
     /// One of the calls asks for nanoseconds.
     pub(super) reads_nanos: Cell<bool>,
     pub(super) precision: Precision,
-    /// Whether a column with a shifted time has a companion.
-    pub(super) keeps_shifts: bool,
+    pub(super) columns: ComputedColumns,
     /// See [`add_integer_fields`](super::nanos::add_integer_fields).
     pub(super) integer_fields: RefCell<Vec<(Type, usize, bool)>>,
     /// How many keys, orders and operands have nanoseconds, and whether one of them cannot use those.
