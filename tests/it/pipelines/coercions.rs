@@ -238,11 +238,11 @@ async fn a_statement_that_reads_nanoseconds_also_compares_them() {
         ("SELECT SUM(a) FROM trades WHERE a + INTERVAL '200000' DAY < b + INTERVAL '200000' DAY", json!([[1]])),
         ("SELECT SUM(a) FROM trades WHERE a BETWEEN b - INTERVAL '1' SECOND AND b", json!([[11]])),
         ("SELECT SUM(a) FROM trades WHERE ARRAY_CONTAINS(ARRAY[b], a)", json!([[10]])),
-        ("SELECT SUM(a) FROM trades WHERE CARDINALITY(FILTER(ARRAY[a], x -> x > b)) = 1", json!([[9]])),
+        ("SELECT SUM(a) FROM trades WHERE CARDINALITY(FILTER(ARRAY[a], x => x > b)) = 1", json!([[9]])),
         ("SELECT SUM(a) FROM trades WHERE a >= TIMESTAMP '1970-01-01 00:00:00'", json!([[20]])),
         // These have no nanoseconds.
         (
-            "SELECT SUM(a) FROM trades WHERE TIMESTAMPDIFF(MICROSECOND, a, b) = TIMESTAMPDIFF(MICROSECOND, b, b)",
+            "SELECT SUM(a) + 0 * SUM(b) FROM trades WHERE TIMESTAMPDIFF(MICROSECOND, a, b) = TIMESTAMPDIFF(MICROSECOND, b, b)",
             json!([[20]]),
         ),
         ("SELECT SUM(a) FROM trades GROUP BY DATE_TRUNC('microsecond', a)", json!([[20]])),

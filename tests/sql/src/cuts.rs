@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use leat_pipeline::operator::{Control, Role};
+use leat_operators::stage::Target;
+use leat_pipeline::operator::{Control, Entry, Role};
 use leat_plan::Stage;
 use leat_tests::tier;
 use serde_json::{Value as Json, json};
@@ -150,7 +151,7 @@ fn a_record_involves_only_the_partitions_that_it_reaches() {
 
 #[test]
 fn all_partitions_of_a_view_have_the_same_current_time() {
-    let query = "SELECT n / 100 AS k, SUM(x) AS v FROM (
+    let query = "SELECT n % 1 AS k, SUM(x) AS v FROM (
         SELECT payer AS account, n, -amount AS x FROM t UNION ALL SELECT payee, n, amount FROM t
     ) AS u WHERE TO_TIMESTAMP(n * 60 + 30) > NOW() OR x = 0 GROUP BY 1";
     for seed in 0..tier::pick(12, 100) {
@@ -165,7 +166,7 @@ fn all_partitions_of_a_view_have_the_same_current_time() {
 
 #[test]
 fn an_accepted_loss_releases_what_waits_for_the_lost_records() {
-    let query = "SELECT s / 100 AS k, SUM(s) AS v FROM (SELECT SUM(amount) AS s FROM t GROUP BY payer) AS g GROUP BY 1";
+    let query = "SELECT s % 1 AS k, SUM(s) AS v FROM (SELECT SUM(amount) AS s FROM t GROUP BY payer) AS g GROUP BY 1";
     let transfer = |partition: i32, payer: i32| {
         let value = Some(json!({"payer": payer, "amount": 1}).to_string().into());
         Record { partition: Some(partition), value, ..Record::default() }
@@ -196,4 +197,21 @@ fn an_accepted_loss_releases_what_waits_for_the_lost_records() {
             assert_eq!(changes(&harness).last(), Some(&(0, Some(before + 1))), "partition {lost}");
         }
     }
+}
+
+#[test]
+fn windows_close_within_a_backlog() {
+    let mut harness = Harness::new(0);
+    (harness.flush_rows, harness.limits.defers_final_windows) = (10, true);
+    let script = "CREATE STREAM t (k INT) WITH (kafka_topic='t', value_format='JSON', partitions=1);
+        CREATE TABLE result WITH (partitions=8) AS SELECT k, COUNT(*) AS v FROM t
+        WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS) GROUP BY k EMIT FINAL";
+    harness.run(script).unwrap();
+    let record = |n: i64| Record { timestamp: n * 100, value: Some(br#"{"k":1}"#.to_vec()), ..Record::default() };
+    harness.topics.get_mut("t").unwrap().append((0..100).map(record).collect(), -1).unwrap();
+    let Item::Batch(batch) = harness.topics["t"].logs[0].items.last().unwrap().clone() else { panic!("no batch") };
+    let (source, mut out) = (&mut harness.running[0].stages[0], Vec::new());
+    source.operator.apply_to_end(&Entry::Batch(batch), &mut out).unwrap();
+    // The sequencer has reports before any tick.
+    assert!(out.iter().filter(|it| it.target == Target::Merge(8)).count() > 5, "{out:?}");
 }

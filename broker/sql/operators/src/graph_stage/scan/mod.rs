@@ -78,8 +78,9 @@ pub(super) struct ScanInput {
     open_transactions: BTreeSet<i64>,
     /// Whether a flush precedes `work`.
     flushes_first: bool,
-    /// In a graph with cuts: whether only a full flush ends a step, and whether the current flush does.
     has_aggregates: bool,
+    /// In a graph with cuts: whether only a full flush ends a step, and whether the current flush does.
+    has_long_steps: bool,
     ends_step: bool,
     /// Any entry can end at a boundary, so each ends a step.
     has_boundaries: bool,
@@ -141,6 +142,8 @@ impl ScanInput {
             open_transactions: BTreeSet::new(),
             flushes_first: false,
             has_aggregates: defers.is_some(),
+            // If the sequencer only passes progress on, a step need not have all rows up to its position.
+            has_long_steps: defers.is_some() && graph.needs_cuts(),
             ends_step: false,
             has_boundaries: config.boundary_scans().contains(&config.stage),
             savepoint: 0,
@@ -414,7 +417,7 @@ impl ScanInput {
     }
 
     fn start_flush(&mut self, flush: Flush, dataflow: &mut Dataflow) {
-        self.ends_step = self.graph.has_cuts && (flush == Flush::All || !self.has_aggregates);
+        self.ends_step = self.graph.has_cuts && (flush == Flush::All || !self.has_long_steps);
         dataflow.start_flush(flush);
     }
 
