@@ -229,6 +229,61 @@ async fn views_that_join_views_of_one_source_see_one_cut_of_it_through_failovers
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn views_with_temporal_filters_and_their_reader_have_the_same_current_time() {
+    if skip_unless_leat("views_with_temporal_filters_and_their_reader_have_the_same_current_time") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let (mut sql, bootstrap) = (Sql::new(cluster.http_address(1)), cluster.bootstrap());
+    let producer = Producer::builder().bootstrap(&bootstrap).build().await.expect("a producer");
+    // Both topics have the same rows, of which twenty expire each second.
+    let start_ms = std::time::UNIX_EPOCH.elapsed().expect("a clock").as_millis() as i64;
+    for topic in ["offers", "bids"] {
+        let stream = format!(
+            "CREATE STREAM {topic} (item INT, expires TIMESTAMP)
+             WITH (kafka_topic='{topic}', partitions=2, dialect='standard')"
+        );
+        sql.execute(&stream).await.expect("a stream");
+        let row = |n: i64| json!({"item": n % 7, "expires": start_ms + 50 * n}).to_string();
+        send_all(&producer, Vec::from_iter((0..6_000).map(|n| ProducerRecord::to(topic).value(row(n))))).await;
+        let view = format!(
+            "CREATE MATERIALIZED VIEW open_{topic} WITH (partitions=2) AS
+             SELECT item, COUNT(*) AS n FROM {topic} WHERE expires > NOW() GROUP BY item"
+        );
+        sql.execute(&view).await.expect("a view");
+    }
+    producer.close().await;
+    let difference = |name: &str, partitions: i32, other: &str| {
+        format!(
+            "CREATE OR REPLACE MATERIALIZED VIEW {name} WITH (partitions={partitions}) AS
+             SELECT SUM(n) AS balance, SUM(ABS(n)) AS entries FROM (SELECT n FROM open_offers UNION ALL {other}) AS u;"
+        )
+    };
+    let own_filter = "SELECT -1 FROM offers WHERE expires > NOW()";
+    let script = difference("of_views", 1, "SELECT -n FROM open_bids") + &difference("with_filter", 1, own_filter);
+    sql.execute(&script).await.expect("two views");
+    let statements = ["SAVEPOINT with_filter 'a'", "SAVEPOINT of_views 'b'", "PAUSE open_offers; RESUME open_offers"];
+    let statements = statements.map(str::to_owned).into_iter().chain([difference("with_filter", 2, own_filter)]);
+    let steps = statements.map(|it| (Some(it), None)).chain([(None, Some(2)), (None, None)]);
+    for (statement, killed) in steps {
+        for view in ["of_views", "with_filter"] {
+            let written = record_count(&bootstrap, view).await;
+            let records = read(&bootstrap, view, |all| all.len() > written + 2).await;
+            let sums = records.iter().filter_map(|it| serde_json::from_slice::<Json>(it.value.as_ref()?).ok());
+            let wrong = Vec::from_iter(sums.filter(|it| it["balance"] != 0 && !it["balance"].is_null()));
+            assert!(wrong.is_empty(), "{view}, before {statement:?}: {wrong:?}");
+        }
+        if let Some(statement) = statement {
+            wait_until_async(&statement, async || sql.execute(&statement).await).await;
+        }
+        if let Some(node) = killed {
+            cluster.kill(node);
+            cluster.restart(node);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_declarations_of_a_topic_have_common_cuts_and_a_filter_between_gets_a_notice() {
     if skip_unless_leat("two_declarations_of_a_topic_have_common_cuts_and_a_filter_between_gets_a_notice") {
         return;

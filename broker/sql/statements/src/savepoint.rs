@@ -270,7 +270,7 @@ async fn send_barriers_at_boundaries(
     let inputs = savepoint.pipeline.topics.iter().flat_map(|topics| topics.inputs()).enumerate();
     let topics = Vec::from_iter(inputs.filter(|(scan, _)| graph.boundary_scans.contains(scan)).map(|(_, topic)| topic));
     for topics in Upstream::new(&image, &pipelines.catalog(&image), topics.clone()).groups(topics) {
-        let request = CommonRequest { reader, topics, savepoint: Some(savepoint.number) };
+        let request = CommonRequest { reader, topics, savepoint: Some(savepoint.number), clock_ms: 0 };
         let commit = async {
             request.catch_up(pipelines, SAVEPOINT_TIMEOUT).await?;
             request.find(pipelines, SAVEPOINT_TIMEOUT).await

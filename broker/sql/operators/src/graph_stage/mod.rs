@@ -228,15 +228,25 @@ impl GraphStage {
     }
 
     /// Queues a barrier for a source stage. One that has not read its history yet has no cut to end.
+    /// The sequencer gets only that of a savepoint, for its clock.
     pub fn push_cut_barrier(&mut self, barrier: CutBarrier) {
         let takes_part = self.outbox.as_ref().is_some_and(|it| self.graph.cut_scans().contains(&it.stage()));
-        self.start_entry();
+        if let Input::Sequencer(sequencer) = self.start_entry() {
+            sequencer.set_savepoint_clock(barrier);
+        }
         if let (Input::Scan(scan), Some(outbox)) = (&mut self.input, &mut self.outbox)
             && takes_part
             && scan.is_loaded()
         {
             outbox.set_cut_barrier(barrier);
             scan.push_flush();
+        }
+    }
+
+    /// Queues a stop of the sequencer's clock, until the barrier with this id.
+    pub fn push_clock_hold(&mut self, id: u64) {
+        if let Input::Sequencer(sequencer) = self.start_entry() {
+            sequencer.hold_clock(id);
         }
     }
 

@@ -16,9 +16,11 @@
 //!                        | 10 partitions of a source | scan u8 | count u32
 //!                        | 11 snapshot request
 //!                        | 12 losses are accepted
-//!                        | 13 boundary | number u64 | for each source: scan u8 | partitions u32 | end offset i64 ...
-//!                        | 14 cut barrier | id u64 | partitions u32 | savepoint u64 | offset i64 | readers u32 | pipeline u64 ...
+//!                        | 13 boundary | number u64 | clock i64 | for each source: scan u8 | partitions u32 | end offset i64 ...
+//!                        | 14 cut barrier | id u64 | partitions u32 | clock i64 | savepoint u64 | offset i64
+//!                                         | readers u32 | pipeline u64 ...
 //!                        | 15 end of a cut barrier | id u64
+//!                        | 16 stop of the clock until a cut barrier | id u64
 //! snapshot  pipeline u64 | stage u8 | entry u64 | next offset i64 | part u32 | parts u32 | the next bytes of the state
 //! ```
 
@@ -196,7 +198,7 @@ pub enum Control {
         boundary: Boundary,
     },
     /// The `readers` of this partition end a cut here, because `pipeline` reads their results. Unless `savepoint` is 0,
-    /// it is also that pipeline's barrier for it. From feature level 6, like the next.
+    /// it is also that pipeline's barrier for it. From feature level 6, like the next two.
     CutBarrier {
         pipeline: u64,
         barrier: CutBarrier,
@@ -207,6 +209,11 @@ pub enum Control {
     },
     /// The sequencer no longer waits for or at a cut barrier.
     CutRelease {
+        pipeline: u64,
+        id: u64,
+    },
+    /// The sequencer's ticks do not change `NOW()` until this cut barrier or its release.
+    ClockHold {
         pipeline: u64,
         id: u64,
     },
@@ -230,9 +237,16 @@ const OP_LOSS_ACCEPTED: u8 = 12;
 const OP_BOUNDARY: u8 = 13;
 const OP_CUT_BARRIER: u8 = 14;
 const OP_CUT_RELEASE: u8 = 15;
+const OP_CLOCK_HOLD: u8 = 16;
+
+/// A value of `NOW()`, where 0 stands for none.
+fn decode_clock(cursor: &mut Bytes) -> Result<Option<i64>, bytes::TryGetError> {
+    Ok(Some(cursor.try_get_i64()?).filter(|ms| *ms != 0))
+}
 
 fn decode_boundary(cursor: &mut Bytes) -> Result<Boundary, bytes::TryGetError> {
-    let mut boundary = Boundary { number: cursor.try_get_u64()?, ..Boundary::default() };
+    let mut boundary =
+        Boundary { number: cursor.try_get_u64()?, clock_ms: decode_clock(cursor)?, ..Boundary::default() };
     while !cursor.is_empty() {
         let (scan, partitions) = (cursor.try_get_u8()?, cursor.try_get_u32()?);
         boundary.ends.insert(scan.into(), (0..partitions).map(|_| cursor.try_get_i64()).collect::<Result<_, _>>()?);
@@ -326,6 +340,7 @@ impl Control {
                 out.put_u64(*pipeline);
                 out.put_u8(OP_BOUNDARY);
                 out.put_u64(boundary.number);
+                out.put_i64(boundary.clock_ms.unwrap_or(0));
                 for (&scan, ends) in &boundary.ends {
                     out.put_u8(scan as u8);
                     out.put_u32(ends.len() as u32);
@@ -338,15 +353,16 @@ impl Control {
                 out.put_u8(OP_CUT_BARRIER);
                 out.put_u64(barrier.id);
                 out.put_u32(barrier.partitions);
+                out.put_i64(barrier.clock_ms.unwrap_or(0));
                 out.put_u64(*savepoint);
                 out.put_i64(*offset);
                 out.put_u32(readers.len() as u32);
                 readers.iter().for_each(|&reader| out.put_u64(reader));
                 EntryKind::Pipeline
             }
-            Control::CutRelease { pipeline, id } => {
+            Control::CutRelease { pipeline, id } | Control::ClockHold { pipeline, id } => {
                 out.put_u64(*pipeline);
-                out.put_u8(OP_CUT_RELEASE);
+                out.put_u8(if matches!(self, Control::ClockHold { .. }) { OP_CLOCK_HOLD } else { OP_CUT_RELEASE });
                 out.put_u64(*id);
                 EntryKind::Pipeline
             }
@@ -418,13 +434,15 @@ impl Control {
                     OP_LOSS_ACCEPTED => Some(Control::LossAccepted { pipeline }),
                     OP_BOUNDARY => Some(Control::Boundary { pipeline, boundary: decode_boundary(&mut cursor)? }),
                     OP_CUT_BARRIER => {
-                        let barrier = CutBarrier { id: cursor.try_get_u64()?, partitions: cursor.try_get_u32()? };
+                        let (id, partitions) = (cursor.try_get_u64()?, cursor.try_get_u32()?);
+                        let barrier = CutBarrier { id, partitions, clock_ms: decode_clock(&mut cursor)? };
                         let (savepoint, offset, count) =
                             (cursor.try_get_u64()?, cursor.try_get_i64()?, cursor.try_get_u32()?);
                         let readers = (0..count).map(|_| cursor.try_get_u64()).collect::<Result<_, _>>()?;
                         Some(Control::CutBarrier { pipeline, barrier, savepoint, offset, readers })
                     }
                     OP_CUT_RELEASE => Some(Control::CutRelease { pipeline, id: cursor.try_get_u64()? }),
+                    OP_CLOCK_HOLD => Some(Control::ClockHold { pipeline, id: cursor.try_get_u64()? }),
                     OP_SWITCH => Some(Control::Switch(Switch { pipeline, generation: cursor.try_get_u32()? })),
                     _ => None,
                 }
@@ -472,19 +490,28 @@ mod tests {
             (Control::SnapshotRequest { pipeline: 1 }, vec![0, 0, 0, 0, 0, 0, 0, 1, 11]),
             (Control::LossAccepted { pipeline: 1 }, vec![0, 0, 0, 0, 0, 0, 0, 1, 12]),
             (
-                Control::Boundary { pipeline: 1, boundary: Boundary { number: 2, ends: [(3, vec![4])].into() } },
-                vec![0, 0, 0, 0, 0, 0, 0, 1, 13, 0, 0, 0, 0, 0, 0, 0, 2, 3, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4],
+                Control::Boundary {
+                    pipeline: 1,
+                    boundary: Boundary { number: 2, ends: [(3, vec![4])].into(), clock_ms: None },
+                },
+                [
+                    &[0, 0, 0, 0, 0, 0, 0, 1, 13, 0, 0, 0, 0, 0, 0, 0, 2][..],
+                    &[0; 8],
+                    &[3, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4],
+                ]
+                .concat(),
             ),
+            (Control::ClockHold { pipeline: 1, id: 2 }, vec![0, 0, 0, 0, 0, 0, 0, 1, 16, 0, 0, 0, 0, 0, 0, 0, 2]),
             (
                 Control::CutBarrier {
                     pipeline: 1,
-                    barrier: CutBarrier { id: 2, partitions: 3 },
+                    barrier: CutBarrier { id: 2, partitions: 3, clock_ms: Some(7) },
                     savepoint: 4,
                     offset: 6,
                     readers: vec![5],
                 },
                 [
-                    &[0, 0, 0, 0, 0, 0, 0, 1, 14, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 3][..],
+                    &[0, 0, 0, 0, 0, 0, 0, 1, 14, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 7][..],
                     &[0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 5],
                 ]
                 .concat(),

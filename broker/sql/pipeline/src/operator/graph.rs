@@ -79,6 +79,7 @@ impl StageRunner for GraphRunner {
             {
                 stage.push_barrier(*savepoint, barrier.partitions);
             }
+            Control::ClockHold { pipeline: number, id } if *number == pipeline.number => stage.push_clock_hold(*id),
             Control::CutRelease { pipeline: number, id } if *number == pipeline.number => stage.push_cut_release(*id),
             Control::LossAccepted { pipeline: number } if *number == pipeline.number => stage.push_accepted_loss(),
             _ => {}

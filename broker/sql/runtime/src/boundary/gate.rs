@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use leat_node::server::Server;
 use leat_operators::CutBarriers;
+use leat_pipeline::operator::Control;
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, watch};
 
-use crate::Error;
 use crate::query::unavailable;
+use crate::{Error, punctuate};
 
 /// The gates of the writers that run on this broker, by their topics.
 #[derive(Debug, Default)]
@@ -39,9 +41,15 @@ struct Shared {
     is_halted: AtomicBool,
     /// A request of [`Moment::BeforePause`] has passed.
     is_pausing: AtomicBool,
-    /// A sequencer's cut barriers, and those for which there is a request.
+    /// A sequencer's cut barriers, and those that are awaited: by a request, or so far only by a hold of the clock.
     barriers: watch::Sender<CutBarriers>,
-    awaited_barriers: watch::Sender<BTreeSet<u64>>,
+    awaited_barriers: watch::Sender<BTreeMap<u64, Awaiter>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Awaiter {
+    ClockHold,
+    Request,
 }
 
 /// Between which two units a request passes.
@@ -93,11 +101,38 @@ impl Gates {
         self.0.lock().get(topic).is_some_and(|gate| gate.strong_count() > 0)
     }
 
-    /// Waits until the writer of some topics is between two units. Returns `None` if it has halted within one.
-    pub(super) async fn pass(&self, topics: &[Uuid], moment: Moment) -> Result<Option<Passage>, Error> {
+    fn of(&self, topics: &[Uuid]) -> Result<Arc<Shared>, Error> {
         let gates = topics.iter().map(|topic| self.0.lock().get(topic)?.upgrade()).collect::<Option<Vec<_>>>();
         let gates = gates.ok_or_else(moved)?;
-        let gate = gates.first().filter(|first| gates.iter().all(|it| Arc::ptr_eq(it, first))).ok_or_else(moved)?;
+        gates.first().filter(|first| gates.iter().all(|it| Arc::ptr_eq(it, first))).cloned().ok_or_else(moved)
+    }
+
+    /// Stops the clock of a pipeline for the cut barrier `id`, and returns its value. The request for that barrier has to
+    /// arrive within twice the `timeout` of this one.
+    pub(super) async fn hold_clock(
+        &self,
+        server: &Server,
+        topics: &[Uuid],
+        (pipeline, id): (u64, u64),
+        timeout: Duration,
+    ) -> Result<i64, Error> {
+        let gate = self.of(topics)?;
+        let awaited = gate.awaited_barriers.clone();
+        awaited.send_modify(|awaited| _ = awaited.entry(id).or_insert(Awaiter::ClockHold));
+        tokio::spawn(async move {
+            tokio::time::sleep(2 * timeout).await;
+            awaited.send_if_modified(|it| it.get(&id) == Some(&Awaiter::ClockHold) && it.remove(&id).is_some());
+        });
+        punctuate(server, gate.group, &Control::ClockHold { pipeline, id }).await?;
+        let is_held = |it: &CutBarriers| it.pending.contains(&id) || gate.has_ended.load(Ordering::SeqCst);
+        let mut barriers = gate.barriers.subscribe();
+        let clock_ms = barriers.wait_for(is_held).await.map_or(0, |it| it.clock_ms);
+        gate.check_running().map(|()| clock_ms)
+    }
+
+    /// Waits until the writer of some topics is between two units. Returns `None` if it has halted within one.
+    pub(super) async fn pass(&self, topics: &[Uuid], moment: Moment) -> Result<Option<Passage>, Error> {
+        let gate = &self.of(topics)?;
         let barrier = if let Moment::AtBarrier(id) = moment { Some(BarrierRequest::new(gate, id).await) } else { None };
         let check_barrier = || match &barrier {
             Some(request) if gate.barriers.borrow().reached != Some(request.id) => {
@@ -184,7 +219,7 @@ impl Gate {
     pub(crate) fn unused_barriers(&self) -> Vec<u64> {
         let (mut pending, awaited) =
             (self.shared.barriers.borrow().pending.clone(), self.shared.awaited_barriers.borrow());
-        pending.retain(|id| !awaited.contains(id));
+        pending.retain(|id| !awaited.contains_key(id));
         pending
     }
 
@@ -192,7 +227,7 @@ impl Gate {
     pub(crate) async fn wait_for_unused_barrier(&self) {
         let (pending, mut awaited) =
             (self.shared.barriers.borrow().pending.clone(), self.shared.awaited_barriers.subscribe());
-        let _ = awaited.wait_for(|awaited| pending.iter().any(|id| !awaited.contains(id))).await;
+        let _ = awaited.wait_for(|awaited| pending.iter().any(|id| !awaited.contains_key(id))).await;
     }
 
     pub(crate) fn has_requests(&self) -> bool {
@@ -229,7 +264,7 @@ impl Drop for Request<'_> {
 impl BarrierRequest {
     /// Waits until the barrier is reached, or no longer can be.
     async fn new(gate: &Arc<Shared>, id: u64) -> BarrierRequest {
-        gate.awaited_barriers.send_modify(|awaited| _ = awaited.insert(id));
+        gate.awaited_barriers.send_modify(|awaited| _ = awaited.insert(id, Awaiter::Request));
         let request = BarrierRequest { gate: gate.clone(), id };
         let is_decided = |it: &CutBarriers| {
             it.reached == Some(id) || it.ended.contains(&id) || gate.has_ended.load(Ordering::SeqCst)

@@ -21,9 +21,10 @@ use leat_protocol::Uuid;
 use leat_sql_catalog::{Catalog, CatalogEntry};
 use leat_storage::GroupId;
 
-pub use self::common::CommonRequest;
+pub use self::common::{CommonBoundary, CommonRequest};
 use self::gate::Moment;
 pub use self::gate::{Gate, Gates};
+use self::request::BoundaryResponse;
 pub(crate) use self::request::{BARRIER_TIMEOUT_MAX, BoundaryRequest};
 pub use self::upstream::{Upstream, unaligned_sources_notice, with_boundary_scans};
 use crate::Pipelines;
@@ -48,7 +49,7 @@ pub struct Writer {
     /// The partition whose leader has the gate.
     group: Option<GroupId>,
     /// It or a projection is paused, and whether that is a pipeline, which may have stopped within a unit.
-    is_paused: bool,
+    pub(crate) is_paused: bool,
     has_paused_projection: bool,
     /// The topic that it writes, and the projections from there to the requested one.
     topic: Uuid,
@@ -122,12 +123,11 @@ impl Writer {
             });
         }
         let (entry, _) = sole_pipeline(catalog, topic).filter(|(_, graph)| graph.has_boundaries())?;
-        let partials = image.topic_by_id(entry.statement.topics.as_ref()?.partials?);
         Some(Writer {
             name: format!("pipeline {}", entry.statement.name),
             key: topic,
             pipeline: Some(entry.statement.number),
-            group: partials.map(|it| GroupId { topic_id: it.id, partition: it.partition_count() - 1 }),
+            group: sequencer_group(image, entry),
             is_paused: entry.statement.paused,
             has_paused_projection: false,
             topic,
@@ -139,6 +139,12 @@ impl Writer {
     pub fn is_pipeline(&self) -> bool {
         self.pipeline.is_some() || self.has_paused_projection
     }
+}
+
+/// The partition that the sequencer of a pipeline with cuts reads.
+fn sequencer_group(image: &Image, entry: &CatalogEntry) -> Option<GroupId> {
+    let partials = image.topic_by_id(entry.statement.topics.as_ref()?.partials?)?;
+    Some(GroupId { topic_id: partials.id, partition: partials.partition_count() - 1 })
 }
 
 fn sole_pipeline(catalog: &Catalog, topic: Uuid) -> Option<(&CatalogEntry, &Graph)> {
@@ -185,7 +191,7 @@ async fn request(
         }
         let requested = writers.iter().zip(topics.iter().map(|(_, it)| it));
         let request = BoundaryRequest::new(requested, writer.pipeline, moment, deadline);
-        match request.send(pipelines, writer.group).await {
+        match request.send(pipelines, writer.group).await.map(BoundaryResponse::into_ends) {
             Ok(Ok(ends)) => return Ok(ends),
             Ok(Err(stopped)) => {
                 let name = catalog.by_number(stopped).map(|entry| format!("pipeline {}", entry.statement.name));

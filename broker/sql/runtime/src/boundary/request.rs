@@ -39,6 +39,9 @@ pub(crate) struct BoundaryRequest {
     cut_barrier: Option<u64>,
     #[prost(bool, tag = "5")]
     precedes_pause: bool,
+    /// It asks for no boundary, but that the pipeline's clock stops until this cut barrier.
+    #[prost(uint64, optional, tag = "6")]
+    clock_hold: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -70,6 +73,15 @@ pub(crate) struct BoundaryResponse {
     /// In place of them: the number of a pipeline that has stopped.
     #[prost(uint64, optional, tag = "2")]
     stopped: Option<u64>,
+    /// Where the clock has stopped.
+    #[prost(int64, optional, tag = "3")]
+    clock_ms: Option<i64>,
+}
+
+impl BoundaryResponse {
+    pub(super) fn into_ends(self) -> Outcome<Vec<Ends>> {
+        self.stopped.map_or_else(|| Ok(self.topics.into_iter().map(|it| it.offsets).collect()), Err)
+    }
 }
 
 /// The ends, or the number of a pipeline that has stopped.
@@ -102,7 +114,8 @@ impl BoundaryRequest {
         let timeout_ms = deadline.saturating_duration_since(Instant::now()).as_millis() as u64;
         let cut_barrier = if let Moment::AtBarrier(id) = moment { Some(id) } else { None };
         let precedes_pause = moment == Moment::BeforePause;
-        BoundaryRequest { topics: topics.map(topic).collect(), pipeline, timeout_ms, cut_barrier, precedes_pause }
+        let topics = topics.map(topic).collect();
+        BoundaryRequest { topics, pipeline, timeout_ms, cut_barrier, precedes_pause, clock_hold: None }
     }
 
     fn timeout(&self) -> Duration {
@@ -114,17 +127,13 @@ impl BoundaryRequest {
     }
 
     /// Makes one attempt at the leader of a partition.
-    pub(super) async fn send(self, pipelines: &Pipelines, group: Option<GroupId>) -> Result<Outcome<Vec<Ends>>, Error> {
-        let server = &pipelines.server;
-        let response = match group.and_then(|group| server.leader_of(group)).map_or(NO_LEADER, |it| it.leader) {
-            NO_LEADER => return Err(unavailable("its writer has no leader")),
-            leader if leader == server.node_id => self.serve(pipelines).await?,
-            leader => {
-                let timeout = self.timeout();
-                query::boundary::<BoundaryResponse>(server, leader, group, self, timeout).await?
-            }
-        };
-        Ok(response.stopped.map_or_else(|| Ok(response.topics.into_iter().map(|it| it.offsets).collect()), Err))
+    pub(super) async fn send(self, pipelines: &Pipelines, group: Option<GroupId>) -> Result<BoundaryResponse, Error> {
+        let (server, timeout) = (&pipelines.server, self.timeout());
+        match group.and_then(|group| server.leader_of(group)).map_or(NO_LEADER, |it| it.leader) {
+            NO_LEADER => Err(unavailable("its writer has no leader")),
+            leader if leader == server.node_id => self.serve(pipelines).await,
+            leader => query::boundary(server, leader, group, self, timeout).await,
+        }
     }
 
     pub(crate) async fn serve(&self, pipelines: &Pipelines) -> Result<BoundaryResponse, Error> {
@@ -132,7 +141,12 @@ impl BoundaryRequest {
         let ids = Vec::from_iter(self.topics.iter().map(|topic| uuid(&topic.id)));
         let stopped = self.pipeline.filter(|&pipeline| pipelines.status_board.has_stopped(pipeline));
         if stopped.is_some() && !ids.iter().any(|id| pipelines.gates.contains(id)) {
-            return Ok(BoundaryResponse { topics: Vec::new(), stopped });
+            return Ok(BoundaryResponse { stopped, ..BoundaryResponse::default() });
+        }
+        if let Some((pipeline, id)) = self.pipeline.zip(self.clock_hold) {
+            let hold = pipelines.gates.hold_clock(server, &ids, (pipeline, id), timeout);
+            let clock_ms = tokio::time::timeout(timeout, hold).await.map_err(|_| timed_out())??;
+            return Ok(BoundaryResponse { clock_ms: Some(clock_ms), ..BoundaryResponse::default() });
         }
         let next = if self.precedes_pause { Moment::BeforePause } else { Moment::Next };
         let read = async {
@@ -164,6 +178,7 @@ impl BoundaryRequest {
         Ok(BoundaryResponse {
             topics: outcome.into_iter().flatten().map(|offsets| TopicEnds { offsets }).collect(),
             stopped,
+            clock_ms: None,
         })
     }
 }
@@ -199,6 +214,13 @@ impl RequestedTopic {
         }
         current_ends(&pipelines.server, uuid(topic), None).await.map(Ok)
     }
+}
+
+/// Stops the clock of a pipeline until a cut barrier, and returns its value. After a failure, the request for the barrier
+/// tells the cause.
+pub(super) async fn hold_clock(pipelines: &Pipelines, writer: &Writer, id: u64, deadline: Instant) -> Option<i64> {
+    let request = BoundaryRequest::new([(writer, &None)].into_iter(), writer.pipeline, Moment::Next, deadline);
+    BoundaryRequest { clock_hold: Some(id), ..request }.send(pipelines, writer.group).await.ok()?.clock_ms
 }
 
 /// Waits until a stage has delivered the results of what its topic has now, or breaks if it has stopped. With

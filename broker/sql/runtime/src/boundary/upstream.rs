@@ -1,4 +1,4 @@
-//! Which topics need common boundaries, because they derive from one topic or one PostgreSQL connection.
+//! Which topics need common boundaries, because they derive from one topic, one PostgreSQL connection or the clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +10,9 @@ use leat_sql_catalog::{Catalog, CatalogEntry};
 
 use super::Writer;
 
+/// Stands for `NOW()` among the topics that a pipeline reads.
+pub(super) const CLOCK: Uuid = Uuid::max();
+
 /// Some topics, and those that reach them through pipelines with boundaries.
 #[derive(Debug)]
 pub struct Upstream(BTreeMap<Uuid, Origin>);
@@ -19,7 +22,8 @@ pub(super) struct Origin {
     /// That of the writer, or without one the topic's id.
     pub(super) key: Uuid,
     pub(super) writer: Option<Writer>,
-    /// If the writer is a pipeline: the topics of its [cut scans](leat_plan::graph::Graph::cut_scans).
+    /// If the writer is a pipeline: the topics of its [cut scans](leat_plan::graph::Graph::cut_scans), and
+    /// with a temporal filter the [`CLOCK`].
     pub(super) inputs: Vec<Uuid>,
 }
 
@@ -29,6 +33,10 @@ fn cut_inputs(entry: &CatalogEntry) -> Vec<Uuid> {
     inputs.filter(|(scan, _)| scans.as_ref().is_none_or(|scans| scans.contains(scan))).map(|(_, topic)| topic).collect()
 }
 
+pub(super) fn reads_clock(entry: &CatalogEntry) -> bool {
+    entry.plan.as_ref().and_then(|plan| plan.graph()).is_some_and(|graph| graph.reads_clock())
+}
+
 impl Upstream {
     pub fn new(image: &Image, catalog: &Catalog, topics: impl IntoIterator<Item = Uuid>) -> Upstream {
         let (mut origins, mut pending) = (BTreeMap::new(), Vec::from_iter(topics));
@@ -36,12 +44,18 @@ impl Upstream {
             origins.entry(topic).or_insert_with(|| {
                 let writer = Writer::of(image, catalog, topic);
                 let entry = writer.as_ref().and_then(|writer| catalog.by_number(writer.pipeline?));
-                let inputs = entry.map(cut_inputs).unwrap_or_default();
+                let mut inputs = entry.map(cut_inputs).unwrap_or_default();
+                inputs.extend(entry.is_some_and(reads_clock).then_some(CLOCK));
                 pending.extend(&inputs);
                 Origin { key: writer.as_ref().map_or(topic, |writer| writer.key), writer, inputs }
             });
         }
         Upstream(origins)
+    }
+
+    /// Whether a temporal filter is among what computes the topics.
+    pub(crate) fn reads_clock(&self) -> bool {
+        self.0.contains_key(&CLOCK)
     }
 
     pub(super) fn origin(&self, topic: Uuid) -> &Origin {

@@ -19,7 +19,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use super::stall::is_long;
 use super::{ActiveTask, Task, TaskExit};
-use crate::boundary::{BARRIER_TIMEOUT_MAX, CommonRequest, Ends, Gate, NoBoundary, Upstream, Writer};
+use crate::boundary::{BARRIER_TIMEOUT_MAX, CommonBoundary, CommonRequest, Gate, NoBoundary, Upstream, Writer};
 use crate::reports;
 
 /// The boundaries of sources are this far apart, or as far as their partitions demand.
@@ -195,11 +195,17 @@ impl Task {
         }
     }
 
-    fn source_groups(&self, image: &Image) -> BTreeSet<Sources> {
+    fn sources(&self, image: &Image) -> (Sources, Upstream) {
         let (catalog, pipeline) = (self.pipelines.catalog(&self.server.image()), &self.role.pipeline);
         let scans = pipeline.plan.graph().into_iter().flat_map(|graph| &graph.boundary_scans);
         let sources = Sources::from_iter(scans.filter_map(|&scan| Some((scan, pipeline.topics.inputs().nth(scan)?))));
-        let groups = Upstream::new(image, &catalog, sources.values().copied()).groups(sources.values().copied());
+        let upstream = Upstream::new(image, &catalog, sources.values().copied());
+        (sources, upstream)
+    }
+
+    fn source_groups(&self, image: &Image) -> BTreeSet<Sources> {
+        let (sources, upstream) = self.sources(image);
+        let groups = upstream.groups(sources.values().copied());
         let scans_of =
             |group: BTreeSet<Uuid>| sources.clone().into_iter().filter(|(_, it)| group.contains(it)).collect();
         groups.into_iter().map(scans_of).collect()
@@ -219,13 +225,16 @@ impl Task {
             drop(timeout(ROLLBACK_CHECK_INTERVAL, demands.wait_for(is_reached)).await);
             let Some(demand) = demands.borrow().clone() else { continue };
             let started_at = Instant::now();
-            let unknown = (started_at, "it waits for the writers of its sources to complete a cut".to_owned());
-            let shown = || Some(failure.as_ref().unwrap_or(&unknown)).filter(|it| is_long(it.0)).map(|it| it.1.clone());
-            let mut ends = match self
-                .show_wait(self.find_ends(sources, &demand.current, &mut limit, failure.is_some()), shown)
-                .await
-            {
-                Ok(ends) => ends,
+            let (reader, topics) = (self.id().pipeline, sources.values().copied().collect());
+            let request = CommonRequest { reader, topics, savepoint: None, clock_ms: demand.clock_ms };
+            let shown = || match &failure {
+                Some((since, reason)) => is_long(*since).then(|| reason.clone()),
+                None => is_long(started_at).then(|| describe_wait(&request.writer_names(&self.pipelines))),
+            };
+            let is_first = sources.keys().any(|scan| !demand.current.ends.contains_key(scan));
+            let find = self.find_boundary(&request, is_first, &mut limit, failure.is_some());
+            let found = match self.show_wait(find, shown).await {
+                Ok(found) => found,
                 Err(reason) => {
                     failure = Some((failure.map_or(started_at, |(since, _)| since), reason));
                     sleep(RETRY_BACKOFF).await;
@@ -233,18 +242,27 @@ impl Task {
                 }
             };
             failure = None;
+            let ends = sources.iter().filter_map(|(&scan, topic)| Some((scan, found.ends.get(topic)?.clone())));
+            let mut ends = BTreeMap::from_iter(ends);
+            // The clock can be that of another group, until no source has one any more.
+            let clock_ms = |current: &Boundary| {
+                let is_kept = |_: &i64| self.sources(&self.server.image()).1.reads_clock();
+                found.clock_ms.or_else(|| current.clock_ms.filter(is_kept))
+            };
             let partitions: usize = ends.values().map(Vec::len).sum();
             ends.retain(|scan, ends| demand.current.ends.get(scan) != Some(ends));
             let is_rolled_back = ends.iter().any(|(scan, ends)| {
                 demand.current.ends.get(scan).is_some_and(|old| ends.iter().zip(old).any(|(end, old)| end < old))
             });
-            if is_rolled_back || (demand.is_reached && !ends.is_empty()) {
+            let is_new = !ends.is_empty() || clock_ms(&demand.current) != demand.current.clock_ms;
+            if is_rolled_back || (demand.is_reached && is_new) {
                 let _turn = turn.lock().await;
                 // Another group's boundary may have been committed meanwhile.
                 let latest = demands.wait_for(|it| is_rolled_back || is_reached(it));
                 let latest = timeout(ROLLBACK_CHECK_INTERVAL, latest).await.ok().and_then(Result::ok);
-                if let Some(number) = latest.and_then(|it| Some(it.as_ref()?.current.number)) {
-                    let entry = Control::Boundary { pipeline: self.id().pipeline, boundary: Boundary { number, ends } };
+                if let Some(current) = latest.and_then(|it| Some(it.as_ref()?.current.clone())) {
+                    let (number, clock_ms) = (current.number, clock_ms(&current));
+                    let entry = Control::Boundary { pipeline: reader, boundary: Boundary { number, ends, clock_ms } };
                     if self.commit(&entry).await.is_ok() {
                         drop(demands.wait_for(|it| it.as_ref().is_none_or(|it| it.current.number != number)).await);
                     }
@@ -256,16 +274,13 @@ impl Task {
     }
 
     /// A boundary of one group of sources, or what it waits for.
-    async fn find_ends(
+    async fn find_boundary(
         &self,
-        sources: &Sources,
-        current: &Boundary,
+        request: &CommonRequest,
+        is_first: bool,
         limit: &mut Duration,
         has_failed: bool,
-    ) -> Result<BTreeMap<usize, Ends>, String> {
-        let is_first = sources.keys().any(|scan| !current.ends.contains_key(scan));
-        let (reader, topics) = (self.id().pipeline, sources.values().copied().collect());
-        let request = CommonRequest { reader, topics, savepoint: None };
+    ) -> Result<CommonBoundary, String> {
         let find = async {
             if is_first || has_failed {
                 request.catch_up(&self.pipelines, CATCH_UP_TIMEOUT).await?;
@@ -275,28 +290,30 @@ impl Task {
             *limit = (2 * started_at.elapsed()).clamp(TIMEOUT_MIN, BARRIER_TIMEOUT_MAX);
             ends
         };
-        let ends = match find.await {
-            Ok(ends) => ends,
+        match find.await {
+            Ok(found) => Ok(found),
             Err(NoBoundary::Halted(writer)) => {
                 // Nothing tells whether it has halted within a cut, and a new pipeline would show nothing until it resumes.
                 let is_read_as_is = is_first && writer.is_pipeline();
                 let ends = if is_read_as_is { request.ends_of_one_pipeline(&self.pipelines).await } else { None };
-                ends.ok_or_else(|| {
-                    format!(
-                        "it waits for {}, which does not run and may have written a part of a cut, a transaction or a \
-                         snapshot: resume it",
-                        writer.name
-                    )
-                })?
+                let state = if writer.is_paused && writer.is_pipeline() {
+                    "is paused"
+                } else {
+                    "does not run and may have written a part of a cut, a transaction or a snapshot"
+                };
+                let ends = ends.ok_or_else(|| format!("it waits for {}, which {state}: resume it", writer.name))?;
+                Ok(CommonBoundary { ends, clock_ms: None })
             }
-            Err(NoBoundary::Timeout(Writer { name, .. })) => {
-                return Err(format!("it waits for {name} to complete a cut, a transaction or a snapshot"));
-            }
-            Err(NoBoundary::Unavailable(reason)) => {
-                return Err(format!("a partition of its source is unavailable: {reason}"));
-            }
-            Err(NoBoundary::NoWriter) => return Err("the writer of its source has changed".to_owned()),
-        };
-        Ok(sources.iter().filter_map(|(&scan, topic)| Some((scan, ends.get(topic)?.clone()))).collect())
+            Err(NoBoundary::Timeout(Writer { name, .. })) => Err(describe_wait(&[name])),
+            Err(NoBoundary::Unavailable(reason)) => Err(format!("a partition of its source is unavailable: {reason}")),
+            Err(NoBoundary::NoWriter) => Err("the writer of its source has changed".to_owned()),
+        }
+    }
+}
+
+fn describe_wait(writers: &[String]) -> String {
+    match writers {
+        [] => "it waits for the partitions of its sources".to_owned(),
+        _ => format!("it waits for {} to complete a cut, a transaction or a snapshot", writers.join(" or ")),
     }
 }

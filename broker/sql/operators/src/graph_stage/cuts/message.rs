@@ -6,7 +6,7 @@
 //!                   | position, from a source with boundaries
 //!   21 cut          number uint | count, step ... | broadcasts                 the sequencer to a receiver
 //!                   | flags u8, unless 0: 1 partial, 2 clock | clock int
-//!   22 cut barrier  id uint | partitions uint | a report                       a source to the sequencer
+//!   22 cut barrier  id uint | partitions uint | clock int, or 0 | a report     a source to the sequencer
 //!   23 clock due                                                               a receiver to the sequencer
 //!   position        offset int | is complete u8
 //!   step            sender's stage uint | its partition uint | number uint
@@ -59,6 +59,8 @@ pub struct CutBarrier {
     pub id: u64,
     /// How many partitions of the source get it.
     pub partitions: u32,
+    /// The value of `NOW()` in that cut, if several of them or their reader have temporal filters.
+    pub clock_ms: Option<i64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,6 +115,11 @@ pub(super) fn put_partition(out: &mut Vec<u8>, partition: &i32) {
 
 pub(super) fn read_partition(reader: &mut Reader<'_>) -> Result<i32, CorruptState> {
     index(reader).map(|partition| partition as i32)
+}
+
+/// Reads a value of `NOW()`, where 0 stands for none.
+pub(super) fn read_clock(reader: &mut Reader<'_>) -> Result<Option<i64>, CorruptState> {
+    Ok(Some(reader.int()?).filter(|ms| *ms != 0))
 }
 
 /// Reads a whole record; `None` if it is of another kind.
@@ -181,6 +188,7 @@ impl Report {
         if let Some(barrier) = self.cut_barrier {
             out.push(CUT_BARRIER);
             [barrier.id, barrier.partitions.into()].into_iter().for_each(|number| put_uint(&mut out, number));
+            put_int(&mut out, barrier.clock_ms.unwrap_or(0));
         }
         out.push(REPORT);
         self.step.put(&mut out);
@@ -195,7 +203,8 @@ impl Report {
         let (mut reader, mut cut_barrier) = (Reader::new(value), None);
         if value.first() == Some(&CUT_BARRIER) {
             reader.byte()?;
-            cut_barrier = Some(CutBarrier { id: reader.uint()?, partitions: index(&mut reader)? as u32 });
+            let (id, partitions) = (reader.uint()?, index(&mut reader)? as u32);
+            cut_barrier = Some(CutBarrier { id, partitions, clock_ms: read_clock(&mut reader)? });
         }
         let report = decode(reader.take(reader.remaining())?, REPORT, |reader| {
             let (step, cut) = (Step::read(reader)?, reader.uint()?);
@@ -265,8 +274,8 @@ mod tests {
         let report = Report { position: Some(Position { offset: 4, is_complete: true }), ..report };
         let with_position = [&golden[..], &[8, 1]].concat();
         assert_eq!((report.encode(), Report::decode(&with_position)), (with_position.clone(), Ok(report.clone())));
-        let report = Report { cut_barrier: Some(CutBarrier { id: 7, partitions: 8 }), ..report };
-        let with_barrier = [&[22, 7, 8], &with_position[..]].concat();
+        let report = Report { cut_barrier: Some(CutBarrier { id: 7, partitions: 8, clock_ms: Some(5) }), ..report };
+        let with_barrier = [&[22, 7, 8, 10], &with_position[..]].concat();
         assert_eq!((report.encode(), Report::decode(&with_barrier)), (with_barrier, Ok(report)));
         assert!((0..golden.len()).all(|len| Report::decode(&golden[..len]).is_err()));
 

@@ -8,7 +8,7 @@ use leat_rows::codec::{CorruptState, Reader, put_bytes, put_int, put_uint};
 use leat_state::Store;
 
 use super::cut_barriers::{BarrierTracker, has_all_senders};
-use crate::graph_stage::cuts::message::{Report, Task, put_list, read_list};
+use crate::graph_stage::cuts::message::{CutBarrier, Report, Task, put_list, read_list};
 use crate::graph_stage::cuts::{Area, Queue};
 use crate::graph_stage::message::{self, Body};
 use crate::stage::StageError;
@@ -36,7 +36,7 @@ pub(super) struct Alignment {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Aligned {
     Savepoint(u64),
-    CutBarrier(u64),
+    CutBarrier(CutBarrier),
 }
 
 /// The savepoint of a report that is a barrier, and the number of partitions of its stage.
@@ -124,7 +124,7 @@ impl Alignment {
             && self.cut_barriers.arrive(sender, barrier, self.barriers.is_empty())
         {
             self.has_ended = true;
-            return Ok((vec![report], Some(Aligned::CutBarrier(barrier.id))));
+            return Ok((vec![report], Some(Aligned::CutBarrier(barrier))));
         }
         let Some((savepoint, _)) = barrier else { return Ok((vec![report], None)) };
         if savepoint > self.savepoint || self.savepoint() == Some(savepoint) {

@@ -10,7 +10,7 @@ use leat_rows::codec::{CorruptState, Reader, put_int, put_uint};
 use leat_state::Store;
 
 use super::alignment::barrier_of;
-use crate::graph_stage::cuts::message::{Position, Report, Task, put_list, read_list};
+use crate::graph_stage::cuts::message::{Position, Report, Task, put_list, read_clock, read_list};
 use crate::graph_stage::cuts::{Area, Queue};
 use crate::graph_stage::message::index;
 use crate::stage::StageError;
@@ -22,6 +22,8 @@ pub struct Boundary {
     pub number: u64,
     /// For source stages, the end offset of each partition.
     pub ends: BTreeMap<StageId, Vec<i64>>,
+    /// The value of `NOW()` in the sources' temporal filters, if this pipeline has one too.
+    pub clock_ms: Option<i64>,
 }
 
 /// The sequencer cannot write further results with the boundary that it has.
@@ -33,6 +35,8 @@ pub struct BoundaryDemand {
     pub scans: BTreeSet<StageId>,
     /// All partitions have read up to it. Replacing it earlier could postpone the results forever.
     pub is_reached: bool,
+    /// The pipeline's value of `NOW()`. A boundary with an earlier one is of no use.
+    pub clock_ms: i64,
 }
 
 /// What has come from one source task.
@@ -81,15 +85,20 @@ impl Boundaries {
         self.scans.iter().all(|&stage| self.is_at_boundary(stage))
     }
 
-    pub(super) fn demand(&self) -> Option<BoundaryDemand> {
+    pub(super) fn clock_ms(&self) -> Option<i64> {
+        self.current.clock_ms
+    }
+
+    /// With `needs_clock`, there is a demand even if all sources are at the boundary.
+    pub(super) fn demand(&self, clock_ms: i64, needs_clock: bool) -> Option<BoundaryDemand> {
         let waiting = self.sources.iter().filter(|(_, source)| source.waiting.len() > 0).map(|(task, _)| task.stage);
         let scans: BTreeSet<StageId> =
-            self.scans.iter().copied().filter(|&it| !self.is_at_boundary(it)).chain(waiting).collect();
+            self.scans.iter().copied().filter(|&it| needs_clock || !self.is_at_boundary(it)).chain(waiting).collect();
         let has_reached = |(Source { reported, .. }, end): (Source, i64)| {
             reported.offset > end || (reported.offset == end && reported.is_complete)
         };
         let is_reached = self.scans.iter().flat_map(|&stage| self.partitions(stage)).all(has_reached);
-        (!scans.is_empty()).then(|| BoundaryDemand { current: self.current.clone(), scans, is_reached })
+        (!scans.is_empty()).then(|| BoundaryDemand { current: self.current.clone(), scans, is_reached, clock_ms })
     }
 
     /// Returns whether the boundary is taken.
@@ -98,7 +107,7 @@ impl Boundaries {
             return false;
         }
         let current = Arc::make_mut(&mut self.current);
-        current.number += 1;
+        (current.number, current.clock_ms) = (current.number + 1, boundary.clock_ms);
         current.ends.extend(boundary.ends.clone());
         self.candidates.extend(self.sources.keys().map(|&task| (task, false)));
         true
@@ -154,6 +163,7 @@ impl Boundaries {
             put_uint(out, stage as u64);
             put_list(out, ends.iter().copied(), put_int);
         });
+        put_int(out, self.current.clock_ms.unwrap_or(0));
         put_list(out, self.sources.iter(), |out, (task, source)| {
             task.put(out);
             source.waiting.encode(out);
@@ -164,7 +174,7 @@ impl Boundaries {
     pub(super) fn restore(&mut self, reader: &mut Reader<'_>) -> Result<(), CorruptState> {
         let number = reader.uint()?;
         let ends = read_list(reader, |reader| Ok((index(reader)?, read_list(reader, |reader| reader.int())?)))?;
-        self.current = Arc::new(Boundary { number, ends });
+        self.current = Arc::new(Boundary { number, ends, clock_ms: read_clock(reader)? });
         self.sources = read_list(reader, |reader| {
             let (task, waiting) = (Task::read(reader)?, Queue::decode(reader)?);
             Ok((task, Source { waiting, reported: Position::read(reader)?, admitted: Position::read(reader)? }))

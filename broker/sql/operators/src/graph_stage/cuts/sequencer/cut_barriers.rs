@@ -21,6 +21,8 @@ pub struct CutBarriers {
     pub reached: Option<u64>,
     /// Those that were released, or have given way to another barrier.
     pub ended: VecDeque<u64>,
+    /// A barrier with an earlier value of `NOW()` would fail.
+    pub clock_ms: i64,
 }
 
 /// A cut that ends at a barrier.
@@ -111,6 +113,7 @@ impl BarrierTracker {
             pending: self.cuts.iter().map(|cut| cut.id).chain(self.aligning()).collect(),
             reached: self.first_cut().filter(|cut| cut.number + 1 == next_cut).map(|cut| cut.id),
             ended: self.ended.clone(),
+            ..CutBarriers::default()
         }
     }
 

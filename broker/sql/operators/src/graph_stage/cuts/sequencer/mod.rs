@@ -8,12 +8,13 @@
 
 mod alignment;
 mod boundaries;
+mod clock;
 mod cut_barriers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use leat_plan::graph::{CLOCK_INTERVAL_MS, Layout, NodeKind, StageId};
+use leat_plan::graph::{Layout, NodeKind, StageId};
 use leat_protocol::records::RecordIter;
 use leat_rows::codec::{CorruptState, Reader, put_int, put_uint};
 use leat_state::{Entries, Store};
@@ -21,10 +22,13 @@ use leat_state::{Entries, Store};
 use self::alignment::{Aligned, Alignment};
 use self::boundaries::Boundaries;
 pub use self::boundaries::{Boundary, BoundaryDemand};
+use self::clock::Clock;
 use self::cut_barriers::BarrierCut;
 pub use self::cut_barriers::CutBarriers;
 use super::Area;
-use super::message::{CLOCK_DUE, Cut, Report, Step, Task, put_list, put_partition, read_list, read_partition};
+use super::message::{
+    CLOCK_DUE, Cut, CutBarrier, Report, Step, Task, put_list, put_partition, read_list, read_partition,
+};
 use crate::graph_stage::StageConfig;
 use crate::graph_stage::exchange::emission;
 use crate::graph_stage::message::{self, Body};
@@ -77,10 +81,7 @@ pub(in crate::graph_stage) struct Sequencer {
     /// The partial cuts that the last stage has not been sent, and its partitions whose last cut was partial.
     partial_cuts: VecDeque<Range<u64>>,
     keeping_partitions: BTreeSet<i32>,
-    /// The time of the last tick, the last that went into a cut as `NOW()`, and whether a temporal filter waits for a later one.
-    wall_ms: i64,
-    clock_ms: i64,
-    is_clock_due: bool,
+    clock: Clock,
     entry: Option<RecordIter>,
     /// Within an entry: the sources may have reached their boundary, and a tick has arrived.
     has_advanced: bool,
@@ -154,19 +155,22 @@ impl Sequencer {
 
     /// Whether a tick would end a cut.
     pub(in crate::graph_stage) fn has_open_cut(&self) -> bool {
-        self.open_steps > 0 || self.is_clock_due || (self.has_unwritten && self.is_whole())
+        let is_clock_due = self.clock.is_due && self.own_clock().is_some();
+        self.open_steps > 0 || is_clock_due || (self.has_unwritten && self.is_whole())
     }
 
     pub(in crate::graph_stage) fn push_tick(&mut self, wall_ms: i64) {
-        (self.has_tick, self.wall_ms) = (true, wall_ms);
+        (self.has_tick, self.clock.wall_ms) = (true, wall_ms);
     }
 
     pub(in crate::graph_stage) fn push_boundary(&mut self, boundary: &Boundary) {
         self.has_advanced = self.boundaries.as_mut().is_some_and(|boundaries| boundaries.replace(boundary));
+        self.has_unwritten |= self.has_advanced && boundary.clock_ms.is_some();
     }
 
     pub(in crate::graph_stage) fn boundary_demand(&self) -> Option<BoundaryDemand> {
-        self.boundaries.as_ref()?.demand()
+        let needs_clock = self.source_clock().is_some_and(|ms| self.clock.is_due || ms < self.clock.now_ms());
+        self.boundaries.as_ref()?.demand(self.clock.now_ms(), needs_clock)
     }
 
     pub(in crate::graph_stage) fn pending_offset(&self) -> Option<i64> {
@@ -176,29 +180,49 @@ impl Sequencer {
 
     pub(in crate::graph_stage) fn cut_barriers(&self) -> CutBarriers {
         let last_stage = self.stages.iter().find(|stage| !stage.reports);
-        self.alignment.cut_barriers.status(last_stage.map_or(0, |stage| stage.next_cut))
+        let mut status = self.alignment.cut_barriers.status(last_stage.map_or(0, |stage| stage.next_cut));
+        status.pending.extend(&self.clock.holds);
+        CutBarriers { clock_ms: self.clock.now_ms(), ..status }
     }
 
     pub(in crate::graph_stage) fn release(&mut self, cut_barrier: u64) {
         self.alignment.release(cut_barrier);
+        self.clock.holds.remove(&cut_barrier);
+    }
+
+    /// Stops the clock until a barrier is released.
+    pub(in crate::graph_stage) fn hold_clock(&mut self, cut_barrier: u64) {
+        self.clock.holds.insert(cut_barrier);
+    }
+
+    /// Announces the barrier at which the sources' writers end a cut for a savepoint of this pipeline.
+    pub(in crate::graph_stage) fn set_savepoint_clock(&mut self, barrier: CutBarrier) {
+        self.clock.savepoint = (barrier.id, barrier.clock_ms);
+    }
+
+    /// The value of `NOW()` that the sources have at their boundary, if they have temporal filters too.
+    fn source_clock(&self) -> Option<i64> {
+        self.boundaries.as_ref()?.clock_ms()
+    }
+
+    /// The value for a cut that ends now; `None` while it is for other pipelines to decide.
+    fn own_clock(&self) -> Option<i64> {
+        self.clock.of_ticks().filter(|_| self.source_clock().is_none())
     }
 
     /// Whether the open cut ends at the boundaries of its sources.
     fn is_whole(&self) -> bool {
         self.boundaries.as_ref().is_none_or(|boundaries| boundaries.is_whole() && self.alignment.is_empty())
+            && self.source_clock().is_none_or(|ms| ms >= self.clock.now_ms())
     }
 
-    /// Also gives the ending cut a new value of `NOW()`, if one is due.
-    fn start_next_cut(&mut self, store: &mut Store) -> Result<(), StageError> {
-        let interval_ms = if std::mem::take(&mut self.is_clock_due) { 1 } else { CLOCK_INTERVAL_MS };
-        if self.wall_ms.saturating_sub(self.clock_ms) >= interval_ms {
-            self.clock_ms = self.wall_ms;
+    /// Also gives the ending cut a new value of `NOW()`: that which it has in common with others, or else one that is due.
+    fn start_next_cut(&mut self, common_clock_ms: Option<i64>, store: &mut Store) -> Result<(), StageError> {
+        if let Some(clock_ms) = common_clock_ms.or(self.own_clock())
+            && self.clock.advance(clock_ms)
+        {
             for stage in self.stages.iter().filter(|stage| stage.reads_clock) {
-                store.put(
-                    Area::Clocks.of(stage.id as u64).group(),
-                    &key(self.open_cut, 0),
-                    &self.clock_ms.to_be_bytes(),
-                )?;
+                store.put(Area::Clocks.of(stage.id as u64).group(), &key(self.open_cut, 0), &clock_ms.to_be_bytes())?;
             }
         }
         (self.open_cut, self.open_steps) = (self.open_cut + 1, 0);
@@ -215,16 +239,23 @@ impl Sequencer {
         } else if let Some(boundaries) = &self.boundaries {
             (self.has_unwritten, self.pending_offset) = (false, boundaries.first_waiting_offset(store)?);
         }
-        self.start_next_cut(store)
+        self.start_next_cut(self.source_clock().filter(|_| self.is_whole()), store)
     }
 
     /// The sources have their barriers at boundaries, so the cut is never partial. `offset` is that of the last one.
-    fn end_cut_at_barrier(&mut self, id: u64, offset: i64, store: &mut Store) -> Result<(), StageError> {
+    fn end_cut_at_barrier(&mut self, barrier: CutBarrier, offset: i64, store: &mut Store) -> Result<(), StageError> {
+        let CutBarrier { id, clock_ms, .. } = barrier;
+        // A failover has ended the hold, or another barrier has brought a later value. The request fails.
+        if self.stages.iter().any(|stage| stage.reads_clock) && clock_ms.is_some_and(|ms| ms < self.clock.now_ms()) {
+            self.release(id);
+            return Ok(());
+        }
+        self.clock.holds.remove(&id);
         let waiting = self.boundaries.as_ref().map(|it| it.first_waiting_offset(store)).transpose()?.flatten();
         let offset = [waiting, self.alignment.held_offset()].into_iter().flatten().fold(offset, i64::min);
         self.pending_offset = self.pending_offset.map(|_| offset);
         self.alignment.cut_barriers.push_cut(BarrierCut { id, number: self.open_cut, offset });
-        self.start_next_cut(store)
+        self.start_next_cut(clock_ms, store)
     }
 
     pub(in crate::graph_stage) fn aligning_savepoint(&self) -> Option<u64> {
@@ -275,7 +306,7 @@ impl Sequencer {
 
     fn receive(&mut self, offset: i64, value: &[u8], store: &mut Store) -> Result<(), StageError> {
         if value == CLOCK_DUE {
-            self.is_clock_due = true;
+            self.clock.is_due = true;
             return Ok(());
         }
         let report = Report::decode(value)?;
@@ -301,9 +332,10 @@ impl Sequencer {
             // It is never partial, since a savepoint has no changes that a sink keeps.
             Some(Aligned::Savepoint(savepoint)) => {
                 self.savepoints.push_back((savepoint, self.open_cut));
-                self.start_next_cut(store)?;
+                let (announced, clock_ms) = self.clock.savepoint;
+                self.start_next_cut(clock_ms.filter(|_| announced == savepoint), store)?;
             }
-            Some(Aligned::CutBarrier(id)) => self.end_cut_at_barrier(id, offset, store)?,
+            Some(Aligned::CutBarrier(barrier)) => self.end_cut_at_barrier(barrier, offset, store)?,
             None if self.open_steps >= self.steps_max => self.end_cut(store)?,
             None => {}
         }
@@ -427,8 +459,7 @@ impl Sequencer {
             put_uint(out, cut);
         });
         self.alignment.save(&mut state);
-        [self.wall_ms, self.clock_ms].into_iter().for_each(|ms| put_int(&mut state, ms));
-        state.push(self.is_clock_due.into());
+        self.clock.save(&mut state);
         if let Some(boundaries) = &self.boundaries {
             boundaries.save(&mut state);
             state.push(self.has_unwritten.into());
@@ -450,7 +481,7 @@ impl Sequencer {
             self.applied = read_list(reader, |reader| Ok((Task::read(reader)?, reader.uint()?)))?;
             self.savepoints = read_list(reader, |reader| Ok((reader.uint()?, reader.uint()?)))?;
             self.alignment.restore(reader)?;
-            (self.wall_ms, self.clock_ms, self.is_clock_due) = (reader.int()?, reader.int()?, reader.byte()? != 0);
+            self.clock = Clock::read(reader)?;
             if let Some(boundaries) = &mut self.boundaries {
                 boundaries.restore(reader)?;
                 self.has_unwritten = reader.byte()? != 0;

@@ -1,13 +1,14 @@
 use leat_state::Backend;
 
 use super::*;
-use crate::graph_stage::cuts::message::CutBarrier;
 
 /// A source stage, and then stages with one partition each.
 struct Run {
     sequencer: Sequencer,
     store: Store,
     offset: i64,
+    /// That of the barriers.
+    clock_ms: Option<i64>,
 }
 
 fn step(stage: StageId, partition: usize, number: u64) -> Step {
@@ -20,6 +21,7 @@ impl Run {
             sequencer: Run::sequencer(stage_count, steps_max),
             store: Store::new(Backend::in_memory(1 << 20)),
             offset: 0,
+            clock_ms: None,
         }
     }
 
@@ -30,7 +32,7 @@ impl Run {
             slots: Vec::new(),
             senders: BTreeSet::from([id - 1]),
             reports: id < stage_count,
-            reads_clock: false,
+            reads_clock: true,
             is_lookup_table: false,
             next_cut: 1,
         };
@@ -49,7 +51,7 @@ impl Run {
     }
 
     fn report(&mut self, step: Step, cut: u64, targets: Vec<i32>, barrier: Option<u64>) -> Vec<Cut> {
-        let cut_barrier = barrier.map(|id| CutBarrier { id, partitions: 2 });
+        let cut_barrier = barrier.map(|id| CutBarrier { id, partitions: 2, clock_ms: self.clock_ms });
         let report = Report { step, cut, targets, broadcasts: Vec::new(), position: None, cut_barrier };
         self.sequencer.receive(self.offset, &report.encode(), &mut self.store).unwrap();
         self.offset += 1;
@@ -129,5 +131,20 @@ fn the_pending_offset_advances_while_a_partition_stays_a_barrier_behind() {
         run.sources(&[(0, 2 * id, Some(id + 1)), (0, 2 * id + 1, None), (1, id, Some(id))]);
         run.release(id);
         assert_eq!(run.sequencer.pending_offset(), Some(offset + 1));
+    }
+}
+
+#[test]
+fn the_cut_of_a_barrier_has_its_clock_unless_a_tick_has_passed_that() {
+    for is_held in [true, false] {
+        let mut run = Run { clock_ms: Some(1_000), ..Run::new(1, STEPS_MAX) };
+        is_held.then(|| run.sequencer.hold_clock(7));
+        run.sources(&[(0, 1, Some(7))]);
+        run.sequencer.push_tick(2_000);
+        let cuts = [run.settle(), run.report(step(0, 1, 1), 0, vec![0], Some(7))].concat();
+        let (clocks, barriers) = (Vec::from_iter(cuts.iter().map(|it| it.clock_ms)), run.sequencer.cut_barriers());
+        let expected = if is_held { (vec![None, Some(1_000)], Some(7)) } else { (vec![Some(2_000)], None) };
+        assert_eq!((clocks, barriers.reached), expected);
+        assert_eq!(barriers.ended.contains(&7), !is_held);
     }
 }
