@@ -274,13 +274,50 @@ async fn views_with_temporal_filters_and_their_reader_have_the_same_current_time
             assert!(wrong.is_empty(), "{view}, before {statement:?}: {wrong:?}");
         }
         if let Some(statement) = statement {
-            wait_until_async(&statement, async || sql.execute(&statement).await).await;
+            sql.execute(&statement).await.expect(&statement);
         }
         if let Some(node) = killed {
             cluster.kill(node);
             cluster.restart(node);
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_that_shares_the_clock_of_an_idle_view_publishes_no_expired_row() {
+    if skip_unless_leat("a_reader_that_shares_the_clock_of_an_idle_view_publishes_no_expired_row") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let stream = |name: &str| {
+        format!(
+            "CREATE STREAM {name} (expires TIMESTAMP) WITH (kafka_topic='{name}', partitions=1, dialect='standard');"
+        )
+    };
+    let views = "CREATE MATERIALIZED VIEW open_offers AS SELECT COUNT(*) AS n FROM offers WHERE expires > NOW();
+        CREATE MATERIALIZED VIEW both_kinds AS SELECT SUM(n) AS n
+        FROM (SELECT n FROM open_offers UNION ALL SELECT 100 FROM bids WHERE expires > NOW()) AS u;";
+    fixture.execute(&(stream("offers") + &stream("bids") + views)).await;
+    let bootstrap = fixture.broker.bootstrap();
+    let producer = Producer::builder().bootstrap(&bootstrap).build().await.expect("a producer");
+    let expiring = |topic: &str, in_ms: i64| {
+        let now_ms = std::time::UNIX_EPOCH.elapsed().expect("a clock").as_millis() as i64;
+        vec![ProducerRecord::to(topic).value(json!({"expires": now_ms + in_ms}).to_string())]
+    };
+    let sums = async |last: i64| {
+        let sum = |value: Option<&[u8]>| serde_json::from_slice::<Json>(value?).ok()?["n"].as_i64();
+        let records = read(&bootstrap, "both_kinds", |all| all.iter().any(|it| sum(it.value.as_deref()) == Some(last)));
+        Vec::from_iter(records.await.iter().filter_map(|it| sum(it.value.as_deref())))
+    };
+    send_all(&producer, expiring("offers", 3_600_000)).await;
+    sums(1).await;
+    // The row expires after the last boundary, and before it arrives.
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    send_all(&producer, expiring("bids", -1_000)).await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    send_all(&producer, expiring("offers", 3_600_000)).await;
+    let published = sums(2).await;
+    assert!(published.iter().all(|sum| *sum < 100), "{published:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

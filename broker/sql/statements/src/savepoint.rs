@@ -280,6 +280,7 @@ async fn send_barriers_at_boundaries(
             Err(NoBoundary::Timeout(writer)) => {
                 format!("{} has not completed a cut, a transaction or a snapshot", writer.name)
             }
+            Err(NoBoundary::ClockAhead(name)) => format!("a wrong clock has moved NOW() ahead in {name}"),
             Err(NoBoundary::Unavailable(reason)) => format!("a partition of a source is unavailable: {reason}"),
         };
         return Err(Failure::new(ErrorKind::Retriable, format!("{reason}; try again")));

@@ -52,10 +52,10 @@ impl<'a> Cuts<'a> {
                 loop {
                     match boundary::find(&pipelines, topic, TIMEOUT).await {
                         Ok(ends) => return Some(ends),
-                        Err(NoBoundary::NoWriter | NoBoundary::Halted(_) | NoBoundary::Unavailable(_)) => return None,
                         Err(NoBoundary::Timeout(writer)) => {
                             status.blocked(table, Some(&format!("it waits for {} to complete a cut", writer.name)));
                         }
+                        Err(_) => return None,
                     }
                 }
             });

@@ -26,6 +26,9 @@ use crate::{Pipelines, punctuate};
 /// The ids of barriers start with the time, so that the older of two wins.
 const RANDOM_ID_BITS: u32 = 20;
 
+/// A pipeline whose clock is further ahead would make the others drop rows that have not expired.
+const CLOCK_AHEAD_MS_MAX: i64 = 120_000;
+
 /// A request for the ends of one of [`Upstream::groups`].
 #[derive(Debug)]
 pub struct CommonRequest {
@@ -88,7 +91,13 @@ impl CommonRequest {
             let held = join_all(clocks.iter().map(|writer| hold_clock(pipelines, writer, id, deadline))).await;
             // Rounded, so that concurrent requests agree.
             let wall_ms = pipeline_ms() / CLOCK_INTERVAL_MS * CLOCK_INTERVAL_MS;
-            barrier.clock_ms = Some(held.into_iter().flatten().fold(wall_ms.max(self.clock_ms), i64::max));
+            let is_ahead = |ms: &i64| ms.saturating_sub(wall_ms) > CLOCK_AHEAD_MS_MAX;
+            let own = reader.map(|entry| (format!("pipeline {}", entry.statement.name), Some(self.clock_ms)));
+            let held = Vec::from_iter(clocks.iter().map(|writer| writer.name.clone()).zip(held).chain(own));
+            if let Some((name, _)) = held.iter().find(|(_, ms)| ms.as_ref().is_some_and(is_ahead)) {
+                return Err(NoBoundary::ClockAhead(name.clone()));
+            }
+            barrier.clock_ms = Some(held.into_iter().filter_map(|(_, ms)| ms).fold(wall_ms, i64::max));
         }
         let clock_ms = reader.and(barrier.clock_ms);
         if let Some(savepoint) = self.savepoint.filter(|_| clock_ms.is_some())

@@ -16,6 +16,9 @@ use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, watch};
 use crate::query::unavailable;
 use crate::{Error, punctuate};
 
+/// No row of a view expires while its clock is held, and the requester may have failed.
+const CLOCK_HOLD_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The gates of the writers that run on this broker, by their topics.
 #[derive(Debug, Default)]
 pub struct Gates(Mutex<BTreeMap<Uuid, Weak<Shared>>>);
@@ -108,19 +111,18 @@ impl Gates {
     }
 
     /// Stops the clock of a pipeline for the cut barrier `id`, and returns its value. The request for that barrier has to
-    /// arrive within twice the `timeout` of this one.
+    /// arrive within [`CLOCK_HOLD_TIMEOUT`].
     pub(super) async fn hold_clock(
         &self,
         server: &Server,
         topics: &[Uuid],
         (pipeline, id): (u64, u64),
-        timeout: Duration,
     ) -> Result<i64, Error> {
         let gate = self.of(topics)?;
         let awaited = gate.awaited_barriers.clone();
         awaited.send_modify(|awaited| _ = awaited.entry(id).or_insert(Awaiter::ClockHold));
         tokio::spawn(async move {
-            tokio::time::sleep(2 * timeout).await;
+            tokio::time::sleep(CLOCK_HOLD_TIMEOUT).await;
             awaited.send_if_modified(|it| it.get(&id) == Some(&Awaiter::ClockHold) && it.remove(&id).is_some());
         });
         punctuate(server, gate.group, &Control::ClockHold { pipeline, id }).await?;

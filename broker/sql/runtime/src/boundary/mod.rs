@@ -75,6 +75,8 @@ pub enum NoBoundary {
     Timeout(Writer),
     /// A partition of a topic without such a writer is unavailable, for this reason.
     Unavailable(String),
+    /// A wrong clock has moved `NOW()` far ahead in the pipeline with this description.
+    ClockAhead(String),
 }
 
 impl Writer {

@@ -144,7 +144,7 @@ impl BoundaryRequest {
             return Ok(BoundaryResponse { stopped, ..BoundaryResponse::default() });
         }
         if let Some((pipeline, id)) = self.pipeline.zip(self.clock_hold) {
-            let hold = pipelines.gates.hold_clock(server, &ids, (pipeline, id), timeout);
+            let hold = pipelines.gates.hold_clock(server, &ids, (pipeline, id));
             let clock_ms = tokio::time::timeout(timeout, hold).await.map_err(|_| timed_out())??;
             return Ok(BoundaryResponse { clock_ms: Some(clock_ms), ..BoundaryResponse::default() });
         }

@@ -19,7 +19,6 @@ pub async fn view_cut(pipelines: &Pipelines, topic: &Topic) -> (Ends, Option<Not
     }
     match boundary::find(pipelines, topic.id, TIMEOUT).await {
         Ok(ends) => (ends, None),
-        Err(NoBoundary::NoWriter | NoBoundary::Halted(_) | NoBoundary::Unavailable(_)) => (Ends::new(), None),
         Err(NoBoundary::Timeout(Writer { name: writer, .. })) => {
             let message = format!(
                 "The rows of {} can be from different cuts, because {writer} is behind or unavailable; see SHOW PIPELINES.",
@@ -27,5 +26,6 @@ pub async fn view_cut(pipelines: &Pipelines, topic: &Topic) -> (Ends, Option<Not
             );
             (Ends::new(), Some(Notice::new(Code::IncompleteResult, message)))
         }
+        Err(_) => (Ends::new(), None),
     }
 }

@@ -306,6 +306,9 @@ impl Task {
             }
             Err(NoBoundary::Timeout(Writer { name, .. })) => Err(describe_wait(&[name])),
             Err(NoBoundary::Unavailable(reason)) => Err(format!("a partition of its source is unavailable: {reason}")),
+            Err(NoBoundary::ClockAhead(name)) => {
+                Err(format!("a wrong clock has moved NOW() ahead in {name}: drop and create that again"))
+            }
             Err(NoBoundary::NoWriter) => Err("the writer of its source has changed".to_owned()),
         }
     }

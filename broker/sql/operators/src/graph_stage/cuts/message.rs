@@ -63,6 +63,11 @@ pub struct CutBarrier {
     pub clock_ms: Option<i64>,
 }
 
+impl CutBarrier {
+    /// Lower ids are the numbers of savepoints.
+    pub const FIRST_REQUEST_ID: u64 = 1 << 48;
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Report {
     pub(super) step: Step,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use leat_plan::graph::CLOCK_INTERVAL_MS;
 use leat_rows::codec::{CorruptState, Reader, put_int, put_uint};
 
-use crate::graph_stage::cuts::message::{put_list, read_clock, read_list};
+use crate::graph_stage::cuts::message::{CutBarrier, put_list, read_clock, read_list};
 
 #[derive(Debug, Default)]
 pub(super) struct Clock {
@@ -14,6 +14,8 @@ pub(super) struct Clock {
     pub(super) wall_ms: i64,
     /// The last value that went into a cut.
     now_ms: i64,
+    /// If the sources decide the value: the earliest one with which the steps that wait may be written.
+    pub(super) floor_ms: Option<i64>,
     /// A temporal filter waits for a later one.
     pub(super) is_due: bool,
     /// The cut barriers that will bring a value. Ticks must not move it past that.
@@ -25,6 +27,22 @@ pub(super) struct Clock {
 impl Clock {
     pub(super) fn now_ms(&self) -> i64 {
         self.now_ms
+    }
+
+    /// The earliest value of the sources that completes a cut.
+    pub(super) fn min_ms(&self) -> i64 {
+        self.now_ms.max(self.floor_ms.unwrap_or(0))
+    }
+
+    /// Steps wait for the sources' value. The floor does not follow later ticks, or a slow request would never meet it.
+    pub(super) fn require_recent_value(&mut self) {
+        self.floor_ms.get_or_insert(self.wall_ms.saturating_sub(2 * CLOCK_INTERVAL_MS));
+    }
+
+    /// Whether a barrier's value would be past that of a savepoint, whose barrier cannot be repeated.
+    pub(super) fn overtakes_savepoint(&self, barrier: CutBarrier) -> bool {
+        let is_held = self.holds.first().is_some_and(|&id| id != barrier.id && id < CutBarrier::FIRST_REQUEST_ID);
+        is_held && barrier.clock_ms.is_some_and(|ms| ms > self.now_ms)
     }
 
     /// The value that ticks give to a cut that ends now.
@@ -42,7 +60,7 @@ impl Clock {
     }
 
     pub(super) fn save(&self, out: &mut Vec<u8>) {
-        [self.wall_ms, self.now_ms].into_iter().for_each(|ms| put_int(out, ms));
+        [self.wall_ms, self.now_ms, self.floor_ms.unwrap_or(0)].into_iter().for_each(|ms| put_int(out, ms));
         out.push(self.is_due.into());
         put_list(out, self.holds.iter().copied(), put_uint);
         put_uint(out, self.savepoint.0);
@@ -53,6 +71,7 @@ impl Clock {
         Ok(Clock {
             wall_ms: reader.int()?,
             now_ms: reader.int()?,
+            floor_ms: read_clock(reader)?,
             is_due: reader.byte()? != 0,
             holds: read_list(reader, |reader| reader.uint())?,
             savepoint: (reader.uint()?, read_clock(reader)?),

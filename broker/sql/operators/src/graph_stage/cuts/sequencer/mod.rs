@@ -169,8 +169,8 @@ impl Sequencer {
     }
 
     pub(in crate::graph_stage) fn boundary_demand(&self) -> Option<BoundaryDemand> {
-        let needs_clock = self.source_clock().is_some_and(|ms| self.clock.is_due || ms < self.clock.now_ms());
-        self.boundaries.as_ref()?.demand(self.clock.now_ms(), needs_clock)
+        let needs_clock = self.source_clock().is_some_and(|ms| self.clock.is_due || ms < self.clock.min_ms());
+        self.boundaries.as_ref()?.demand(self.clock.min_ms(), needs_clock)
     }
 
     pub(in crate::graph_stage) fn pending_offset(&self) -> Option<i64> {
@@ -213,7 +213,7 @@ impl Sequencer {
     /// Whether the open cut ends at the boundaries of its sources.
     fn is_whole(&self) -> bool {
         self.boundaries.as_ref().is_none_or(|boundaries| boundaries.is_whole() && self.alignment.is_empty())
-            && self.source_clock().is_none_or(|ms| ms >= self.clock.now_ms())
+            && self.source_clock().is_none_or(|ms| ms >= self.clock.min_ms())
     }
 
     /// Also gives the ending cut a new value of `NOW()`: that which it has in common with others, or else one that is due.
@@ -239,14 +239,17 @@ impl Sequencer {
         } else if let Some(boundaries) = &self.boundaries {
             (self.has_unwritten, self.pending_offset) = (false, boundaries.first_waiting_offset(store)?);
         }
-        self.start_next_cut(self.source_clock().filter(|_| self.is_whole()), store)
+        let is_whole = self.is_whole();
+        self.clock.floor_ms.take_if(|_| is_whole);
+        self.start_next_cut(self.source_clock().filter(|_| is_whole), store)
     }
 
     /// The sources have their barriers at boundaries, so the cut is never partial. `offset` is that of the last one.
     fn end_cut_at_barrier(&mut self, barrier: CutBarrier, offset: i64, store: &mut Store) -> Result<(), StageError> {
         let CutBarrier { id, clock_ms, .. } = barrier;
         // A failover has ended the hold, or another barrier has brought a later value. The request fails.
-        if self.stages.iter().any(|stage| stage.reads_clock) && clock_ms.is_some_and(|ms| ms < self.clock.now_ms()) {
+        let is_late = clock_ms.is_some_and(|ms| ms < self.clock.now_ms());
+        if self.stages.iter().any(|stage| stage.reads_clock) && (is_late || self.clock.overtakes_savepoint(barrier)) {
             self.release(id);
             return Ok(());
         }
@@ -286,6 +289,9 @@ impl Sequencer {
                 self.entry = Some(records);
             }
         } else if self.has_tick || self.has_advanced {
+            if self.source_clock().is_some() && (self.open_steps > 0 || self.has_unwritten) {
+                self.clock.require_recent_value();
+            }
             // Boundaries are as far apart as ticks, so a cut that has reached one need not wait.
             if (self.has_tick || self.is_whole()) && self.has_open_cut() {
                 self.end_cut(store)?;

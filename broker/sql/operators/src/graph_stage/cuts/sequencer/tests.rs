@@ -148,3 +148,14 @@ fn the_cut_of_a_barrier_has_its_clock_unless_a_tick_has_passed_that() {
         assert_eq!(barriers.ended.contains(&7), !is_held);
     }
 }
+
+#[test]
+fn a_later_clock_gives_way_to_a_savepoint_that_holds_it() {
+    let (mut run, other) = (Run { clock_ms: Some(1_200), ..Run::new(1, STEPS_MAX) }, CutBarrier::FIRST_REQUEST_ID);
+    run.sequencer.hold_clock(7);
+    run.sources(&[(0, 1, Some(other)), (1, 1, Some(other))]);
+    run.clock_ms = Some(1_000);
+    run.sources(&[(0, 2, Some(7)), (1, 2, Some(7))]);
+    let barriers = run.sequencer.cut_barriers();
+    assert_eq!((barriers.reached, barriers.clock_ms, barriers.ended), (Some(7), 1_000, [other].into()));
+}
