@@ -159,7 +159,13 @@ async fn queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and
         ["PAUSE balances; RESUME balances", "PAUSE sums; RESUME sums", "SAVEPOINT sums 'busy'"].map(str::to_owned);
     let statements = statements.into_iter().chain([sums_view(3)]);
     for (kill, statement) in kills.map(|it| (Some(it), None)).into_iter().chain(statements.map(|it| (None, Some(it)))) {
-        for query in ["SELECT balance FROM balances", "SELECT SUM(balance) FROM balances"].repeat(5) {
+        for query in [
+            "SELECT balance FROM balances",
+            "SELECT balance FROM balances LIMIT 99",
+            "SELECT SUM(balance) FROM balances",
+        ]
+        .repeat(5)
+        {
             let sum = async || sum_without_notice(&mut sql, query).await.ok_or("a notice");
             assert_eq!(wait_until_async("a query reads one cut", sum).await, 0, "{query}");
         }

@@ -203,9 +203,10 @@ fn an_accepted_loss_releases_what_waits_for_the_lost_records() {
 fn windows_close_within_a_backlog() {
     let mut harness = Harness::new(0);
     (harness.flush_rows, harness.limits.defers_final_windows) = (10, true);
-    let script = "CREATE STREAM t (k INT) WITH (kafka_topic='t', value_format='JSON', partitions=1);
-        CREATE TABLE result WITH (partitions=8) AS SELECT k, COUNT(*) AS v FROM t
-        WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS) GROUP BY k EMIT FINAL";
+    let script = "CREATE STREAM t (k INT) WITH (kafka_topic='t', dialect='standard', partitions=1);
+        CREATE TABLE result WITH (partitions=8) AS SELECT k, window_start, COUNT(*) AS v
+        FROM TABLE(TUMBLE((SELECT k, k + 1 AS j, rowtime FROM t), DESCRIPTOR(rowtime), INTERVAL '1' SECOND))
+        GROUP BY k, window_start, window_end";
     harness.run(script).unwrap();
     let record = |n: i64| Record { timestamp: n * 100, value: Some(br#"{"k":1}"#.to_vec()), ..Record::default() };
     harness.topics.get_mut("t").unwrap().append((0..100).map(record).collect(), -1).unwrap();

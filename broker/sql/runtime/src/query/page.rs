@@ -170,7 +170,7 @@ impl Read for PageRequest {
         let mut page = Page { records: Vec::new(), next };
         let (mut indexer, mut scanned) = (Indexer::default(), None);
         if self.range.uses_index()
-            && let Some(lookup) = key_indexes.find(partition, &self.range, offset)
+            && let Some(lookup) = key_indexes.find(partition, &self.range, offset..end_offset)
         {
             let is_cacheable = self.range.is_lookup() && lookup.offsets.len() <= CACHED_RECORDS_MAX;
             if lookup.records.is_none() && is_cacheable && key_indexes.accepts_records(*index_bytes_max) {

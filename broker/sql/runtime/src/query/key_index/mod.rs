@@ -121,7 +121,8 @@ impl KeyIndex {
         now_ms() - self.used_at_ms.load(Relaxed)
     }
 
-    fn find(&self, log: LogState, range: &KeyRange, offset: i64, keys_max: usize) -> Option<Lookup> {
+    fn find(&self, log: LogState, range: &KeyRange, offsets: Range<i64>, keys_max: usize) -> Option<Lookup> {
+        let offset = offsets.start;
         if !self.is_valid(log) || !self.covered.contains(&offset) {
             return None;
         }
@@ -136,6 +137,11 @@ impl KeyIndex {
         }
         found.retain(|entry| entry.offset >= offset);
         found.sort_unstable_by_key(|entry| entry.offset);
+        // A scan ends at a cut, and another query may have indexed later records. A lookup takes the newest.
+        let end_offset = if range.is_lookup() { self.covered.end } else { self.covered.end.min(offsets.end) };
+        if found.last().is_some_and(|entry| entry.offset >= end_offset) {
+            return None;
+        }
         let record_of = |entry: &Entry<'_>| {
             let mut record = KeyedRecord::decode(entry.record).ok().filter(|_| !entry.record.is_empty())?;
             record.key = entry.key[entry.key_start..].to_vec();
@@ -143,7 +149,7 @@ impl KeyIndex {
         };
         let records = if found.len() <= CACHED_RECORDS_MAX { found.iter().map(record_of).collect() } else { None };
         let offsets = found.iter().map(|entry| entry.offset).collect();
-        Some(Lookup { offsets, records, end_offset: self.covered.end, last_key })
+        Some(Lookup { offsets, records, end_offset, last_key })
     }
 
     fn update(&mut self, IndexUpdate { log, scanned, records }: IndexUpdate, log_start: i64, keeps_records: bool) {
@@ -181,16 +187,16 @@ fn total_bytes(indexes: &HashMap<IndexId, KeyIndex>) -> usize {
 }
 
 impl KeyIndexes {
-    /// Finds the records from `offset` on; `None` if they have to be scanned.
-    pub(super) fn find(&self, partition: &Partition, range: &KeyRange, offset: i64) -> Option<Lookup> {
-        self.0.read().get(&index_id(partition, range))?.find(LogState::of(partition), range, offset, LOOKUP_KEYS_MAX)
+    /// Finds the records at `offsets`, and for a lookup also later ones; `None` if they have to be scanned.
+    pub(super) fn find(&self, partition: &Partition, range: &KeyRange, offsets: Range<i64>) -> Option<Lookup> {
+        self.0.read().get(&index_id(partition, range))?.find(LogState::of(partition), range, offsets, LOOKUP_KEYS_MAX)
     }
 
     /// The records of a lookup, if the index has them and reaches `end_offset`. Never blocks.
     pub(super) fn cached(&self, partition: &Partition, range: &KeyRange, end_offset: i64) -> Option<Vec<KeyedRecord>> {
         let (indexes, log) = (self.0.try_read()?, LogState::of(partition));
         let index = indexes.get(&index_id(partition, range)).filter(|_| !partition.awaits_oldest_segments())?;
-        let lookup = index.find(log, range, partition.log_start(), CACHED_RECORDS_MAX)?;
+        let lookup = index.find(log, range, partition.log_start()..end_offset, CACHED_RECORDS_MAX)?;
         lookup.records.filter(|_| lookup.end_offset >= end_offset.max(log.clean_end))
     }
 
@@ -235,5 +241,29 @@ impl KeyIndexes {
             indexes
                 .retain(|(group, _), index| server.partition_of(*group).is_some() && index.idle_ms() < INDEX_IDLE_MS);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scan_takes_no_record_after_its_end_from_the_index() {
+        let record = |(offset, key): (i64, &str)| {
+            let mut record = KeyedRecord::default();
+            record.key = key.into();
+            IndexRecord::new(Vec::new(), offset, record)
+        };
+        let (mut index, log) = (KeyIndex::default(), LogState::default());
+        let records = (0..).zip(["a", "b", "c", "b"]).map(record).collect();
+        index.update(IndexUpdate { log, scanned: Some(0..4), records }, 0, false);
+        let find =
+            |range: KeyRange, end: i64| index.find(log, &range, 0..end, 10).map(|it| (it.offsets, it.end_offset));
+        let first_keys = |count: u32| KeyRange { keys_max: Some(count), ..KeyRange::default() };
+        assert_eq!(find(first_keys(3), 4), Some((vec![0, 2, 3], 4)));
+        assert_eq!(find(first_keys(3), 3), None);
+        assert_eq!(find(first_keys(1), 3), Some((vec![0], 3)));
+        assert_eq!(find(KeyRange { prefix: "b".into(), ..KeyRange::default() }, 3), Some((vec![3], 4)));
     }
 }
