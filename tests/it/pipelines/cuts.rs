@@ -162,6 +162,7 @@ async fn queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and
         for query in [
             "SELECT balance FROM balances",
             "SELECT balance FROM balances LIMIT 99",
+            "SELECT balance FROM balances WHERE account IN (0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12)",
             "SELECT SUM(balance) FROM balances",
         ]
         .repeat(5)

@@ -190,6 +190,12 @@ impl Pull {
         source
     }
 
+    /// Whether equalities fix the whole key, so that at most one row matches.
+    pub fn selects_one_key(&self) -> bool {
+        let is_fixed = |index: &usize| self.key.iter().any(|(column, _)| column == index);
+        !self.table.windowed && !self.key.is_empty() && self.table.key_columns().iter().all(is_fixed)
+    }
+
     /// The values of the leading key columns in all matching rows, as far as only identical values
     /// are equal. The flag is set if [`Pull::key_prefix`] can encode their types.
     pub fn key_values(&self) -> (Vec<&Value>, bool) {

@@ -25,22 +25,24 @@ pub struct LookupResult {
     pub ends_at_open_transaction: bool,
 }
 
-/// `None` if there are many records, or a read fails.
+/// `None` if there are many records, or a read fails. The partitions that `ends` has end there.
 pub async fn look_up(
     pipelines: &Pipelines,
     account: &Arc<Account>,
     topic: &Topic,
     range: &KeyRange,
+    ends: &[i64],
 ) -> Option<LookupResult> {
     let (mut found, mut remaining) = (LookupResult::default(), Vec::new());
     for partition in 0..topic.partition_count() {
-        match cached(pipelines, GroupId { topic_id: topic.id, partition }, range) {
+        match ends.is_empty().then(|| cached(pipelines, GroupId { topic_id: topic.id, partition }, range)).flatten() {
             Some(records) => add(&mut found, records.into_iter().map(|record| (partition, record)))?,
             None => remaining.push(partition),
         }
     }
     if !remaining.is_empty() {
-        let reads = stream::iter(remaining).map(|partition| read(pipelines, account, topic, partition, range.clone()));
+        let reads =
+            stream::iter(remaining).map(|partition| read(pipelines, account, topic, partition, range.clone(), ends));
         let mut reads = reads.buffer_unordered(CONCURRENT_READS_MAX);
         while let Some(result) = reads.next().await {
             let LookupResult { records, ends_at_open_transaction } = result?;
@@ -66,8 +68,9 @@ async fn read(
     topic: &Topic,
     partition: i32,
     mut range: KeyRange,
+    ends: &[i64],
 ) -> Option<LookupResult> {
-    let mut scan = TableScan::of_partitions(pipelines, topic, partition..partition + 1, &[]).await.ok()?;
+    let mut scan = TableScan::of_partitions(pipelines, topic, partition..partition + 1, ends).await.ok()?;
     let mut found = LookupResult::default();
     while let Some((_, records, _)) = scan.next_page(account, &mut range).await.ok()? {
         add(&mut found, records.into_iter().map(|record| (partition, record)))?;

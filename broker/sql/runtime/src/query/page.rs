@@ -32,6 +32,9 @@ pub(super) struct PageRequest {
     /// The first page has lowered `end_offset` to the start of an open transaction.
     #[prost(bool, tag = "5")]
     pub(super) ends_at_open_transaction: bool,
+    /// `end_offset` is that of a view's cut, so a later record must not replace an earlier one.
+    #[prost(bool, tag = "6")]
+    pub(super) is_cut: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -150,7 +153,8 @@ impl Read for PageRequest {
     }
 
     fn read_cached(&self, partition: &Partition, key_indexes: &KeyIndexes) -> Option<Page> {
-        let range = Some(&self.range).filter(|range| self.offset == 0 && range.is_lookup() && range.uses_index())?;
+        let range = Some(&self.range)
+            .filter(|range| self.offset == 0 && !self.is_cut && range.is_lookup() && range.uses_index())?;
         let records = key_indexes.cached(partition, range, self.end_offset)?;
         Some(Page { records, next: PageRequest { offset: self.end_offset, ..self.clone() } })
     }
@@ -166,11 +170,11 @@ impl Read for PageRequest {
         let reader = reader.ok_or_else(|| unavailable("its replica is behind"))?;
         let ends_at_open_transaction = self.ends_at_open_transaction || end_offset < self.end_offset;
         let (range, term) = (self.range.clone(), last_term(partition));
-        let next = PageRequest { range, offset, end_offset, term, ends_at_open_transaction };
+        let next = PageRequest { range, offset, end_offset, term, ends_at_open_transaction, is_cut: self.is_cut };
         let mut page = Page { records: Vec::new(), next };
         let (mut indexer, mut scanned) = (Indexer::default(), None);
         if self.range.uses_index()
-            && let Some(lookup) = key_indexes.find(partition, &self.range, offset..end_offset)
+            && let Some(lookup) = key_indexes.find(partition, &self.range, offset, self.is_cut.then_some(end_offset))
         {
             let is_cacheable = self.range.is_lookup() && lookup.offsets.len() <= CACHED_RECORDS_MAX;
             if lookup.records.is_none() && is_cacheable && key_indexes.accepts_records(*index_bytes_max) {

@@ -132,7 +132,7 @@ impl<'a> TableScan<'a> {
                 None => pipelines.server.read_index_with_retry(group, Instant::now() + START_TIMEOUT).await,
             };
             let end_offset = end_offset.map_err(|error| cannot_read(&topic.name, group, error.into()))?;
-            Ok((group, PageRequest { end_offset, ..PageRequest::default() }))
+            Ok((group, PageRequest { end_offset, is_cut: index(group) < ends.len(), ..PageRequest::default() }))
         };
         let mut remaining: VecDeque<_> =
             stream::iter(partitions).map(open).buffered(CONCURRENT_SEEKS_MAX).try_collect().await?;

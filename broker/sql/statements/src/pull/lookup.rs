@@ -17,7 +17,7 @@ use leat_values::guard::{self, Interruption};
 use leat_values::overflow;
 use leat_values::value::Value;
 
-use super::{key_range, version};
+use super::{cut, key_range, version};
 use crate::counts;
 use crate::query::{OPEN_TRANSACTION_NOTICE, known_schemas};
 
@@ -77,8 +77,10 @@ impl Lookup {
             return Some((Vec::new(), None));
         }
         let image = pipelines.server.image();
+        let topic = image.topic(&self.pull.table.topic)?;
+        let (ends, None) = cut(pipelines, &self.pull, topic).await else { return None };
         let LookupResult { records, ends_at_open_transaction } =
-            look_up(pipelines, account, image.topic(&self.pull.table.topic)?, range).await?;
+            look_up(pipelines, account, topic, range, &ends).await?;
         self.decoder.set_visible_schemas(known_schemas(&pipelines.schemas));
         let watched = overflow::watch(|| run_briefly(|| self.evaluate(records)));
         let warnings = self.decoder.warnings();

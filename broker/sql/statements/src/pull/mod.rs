@@ -5,9 +5,12 @@ mod rows;
 mod version;
 
 use leat_formats::Warnings;
+use leat_metadata::Topic;
 use leat_plan::ColumnOrigin;
 use leat_planner::compile::Pull;
+use leat_planner::notice::Notice;
 use leat_sql_runtime::Pipelines;
+use leat_sql_runtime::boundary::Ends;
 use leat_sql_runtime::query::{KeyColumns, KeyRange, TableScan, view_cut};
 use leat_values::value::Value;
 
@@ -15,7 +18,7 @@ pub(super) use self::lookup::Lookup;
 use self::rows::TableRows;
 use super::query::{Context, OPEN_TRANSACTION_NOTICE, Results, RowFormat, Worker};
 use super::topics::require;
-use super::{Event, ScriptError, counts, read_your_writes};
+use super::{Event, ScriptError, boxed, counts, read_your_writes};
 
 /// A query with `LIMIT` first looks at this many keys more than it needs, since some are deleted.
 const SPARE_KEYS: u64 = 64;
@@ -40,9 +43,7 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
     let new_rows = |range: KeyRange| TableRows::new(pipelines, pull, range, &warnings);
     let first_rows = Box::new(new_rows(KeyRange { keys_max: first_keys(pull), ..all.clone() })?);
     let listed_ranges = listed_ranges(pipelines, pull, columns.as_ref());
-    // A lookup is too frequent to wait for the view's pipeline.
-    let is_lookup = all.is_lookup() || listed_ranges.is_some();
-    let (ends, notice) = if is_lookup { Default::default() } else { view_cut(pipelines, topic).await };
+    let (ends, notice) = cut(pipelines, pull, topic).await;
     out.send_notices(Vec::from_iter(notice)).await?;
     let (mut scan, format) = (TableScan::open(pipelines, topic, &ends).await?, RowFormat::Table(pull.encoder()));
     out.send(Event::Columns(format.columns())).await?;
@@ -92,6 +93,14 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
         *worker.stages() = new_rows(KeyRange { after: last, ..all.clone() })?;
         scan = TableScan::open(pipelines, topic, &ends).await?;
     }
+}
+
+/// Where the query of a view ends. A single row is that of a cut anyway, so its query waits for no pipeline.
+async fn cut(pipelines: &Pipelines, pull: &Pull, topic: &Topic) -> (Ends, Option<Notice>) {
+    if pull.selects_one_key() {
+        return Default::default();
+    }
+    boxed(view_cut(pipelines, topic)).await
 }
 
 /// The keys that can match.

@@ -121,8 +121,7 @@ impl KeyIndex {
         now_ms() - self.used_at_ms.load(Relaxed)
     }
 
-    fn find(&self, log: LogState, range: &KeyRange, offsets: Range<i64>, keys_max: usize) -> Option<Lookup> {
-        let offset = offsets.start;
+    fn find(&self, log: LogState, range: &KeyRange, offset: i64, cut: Option<i64>, keys_max: usize) -> Option<Lookup> {
         if !self.is_valid(log) || !self.covered.contains(&offset) {
             return None;
         }
@@ -137,8 +136,8 @@ impl KeyIndex {
         }
         found.retain(|entry| entry.offset >= offset);
         found.sort_unstable_by_key(|entry| entry.offset);
-        // A scan ends at a cut, and another query may have indexed later records. A lookup takes the newest.
-        let end_offset = if range.is_lookup() { self.covered.end } else { self.covered.end.min(offsets.end) };
+        // Another query may have indexed records after the cut.
+        let end_offset = self.covered.end.min(cut.unwrap_or(i64::MAX));
         if found.last().is_some_and(|entry| entry.offset >= end_offset) {
             return None;
         }
@@ -187,16 +186,28 @@ fn total_bytes(indexes: &HashMap<IndexId, KeyIndex>) -> usize {
 }
 
 impl KeyIndexes {
-    /// Finds the records at `offsets`, and for a lookup also later ones; `None` if they have to be scanned.
-    pub(super) fn find(&self, partition: &Partition, range: &KeyRange, offsets: Range<i64>) -> Option<Lookup> {
-        self.0.read().get(&index_id(partition, range))?.find(LogState::of(partition), range, offsets, LOOKUP_KEYS_MAX)
+    /// Finds the records from `offset` on, and before the offset `cut`; `None` if they have to be scanned.
+    pub(super) fn find(
+        &self,
+        partition: &Partition,
+        range: &KeyRange,
+        offset: i64,
+        cut: Option<i64>,
+    ) -> Option<Lookup> {
+        self.0.read().get(&index_id(partition, range))?.find(
+            LogState::of(partition),
+            range,
+            offset,
+            cut,
+            LOOKUP_KEYS_MAX,
+        )
     }
 
     /// The records of a lookup, if the index has them and reaches `end_offset`. Never blocks.
     pub(super) fn cached(&self, partition: &Partition, range: &KeyRange, end_offset: i64) -> Option<Vec<KeyedRecord>> {
         let (indexes, log) = (self.0.try_read()?, LogState::of(partition));
         let index = indexes.get(&index_id(partition, range)).filter(|_| !partition.awaits_oldest_segments())?;
-        let lookup = index.find(log, range, partition.log_start()..end_offset, CACHED_RECORDS_MAX)?;
+        let lookup = index.find(log, range, partition.log_start(), None, CACHED_RECORDS_MAX)?;
         lookup.records.filter(|_| lookup.end_offset >= end_offset.max(log.clean_end))
     }
 
@@ -249,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scan_takes_no_record_after_its_end_from_the_index() {
+    fn a_query_takes_no_record_after_its_cut_from_the_index() {
         let record = |(offset, key): (i64, &str)| {
             let mut record = KeyedRecord::default();
             record.key = key.into();
@@ -258,12 +269,12 @@ mod tests {
         let (mut index, log) = (KeyIndex::default(), LogState::default());
         let records = (0..).zip(["a", "b", "c", "b"]).map(record).collect();
         index.update(IndexUpdate { log, scanned: Some(0..4), records }, 0, false);
-        let find =
-            |range: KeyRange, end: i64| index.find(log, &range, 0..end, 10).map(|it| (it.offsets, it.end_offset));
+        let find = |range: &KeyRange, cut| index.find(log, range, 0, cut, 10).map(|it| (it.offsets, it.end_offset));
         let first_keys = |count: u32| KeyRange { keys_max: Some(count), ..KeyRange::default() };
-        assert_eq!(find(first_keys(3), 4), Some((vec![0, 2, 3], 4)));
-        assert_eq!(find(first_keys(3), 3), None);
-        assert_eq!(find(first_keys(1), 3), Some((vec![0], 3)));
-        assert_eq!(find(KeyRange { prefix: "b".into(), ..KeyRange::default() }, 3), Some((vec![3], 4)));
+        assert_eq!(find(&first_keys(3), Some(4)), Some((vec![0, 2, 3], 4)));
+        assert_eq!(find(&first_keys(3), Some(3)), None);
+        assert_eq!(find(&first_keys(1), Some(3)), Some((vec![0], 3)));
+        let lookup = KeyRange { prefix: "b".into(), ..KeyRange::default() };
+        assert_eq!((find(&lookup, Some(3)), find(&lookup, None)), (None, Some((vec![3], 4))));
     }
 }
