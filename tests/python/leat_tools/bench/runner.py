@@ -52,7 +52,7 @@ class Definition:
 # Each has a module of its name in `sections`.
 SECTIONS = {
     "partitions": Definition("Many partitions", tables.partitions, has_baseline=True, timeout_s=4 * 3600),
-    "nexmark": Definition("Nexmark", tables.nexmark),
+    "nexmark": Definition("Nexmark", tables.nexmark, has_baseline=True, timeout_s=3600),
     "windows": Definition("Windows and formats", tables.windows, cores=1, has_baseline=True),
     "join": Definition("A join that spills", tables.join, cores=1),
     "tpch": Definition("TPC-H", tables.tpch, cores=1, environment="tpch"),
@@ -185,11 +185,11 @@ def main() -> int:
     parser.add_argument("--baseline", type=Path, metavar="BINARY", help="an earlier release of `leat`; the page shows the file's name")
     parser.add_argument("--only", choices=SECTIONS, action="extend", nargs="+", metavar="SECTION", help="of %(choices)s")
     parser.add_argument("--query", choices=NAMES, action="extend", nargs="+", metavar="QUERY", help="run only these Nexmark queries")
-    parser.add_argument("--systems", choices=SYSTEMS, nargs="+", help="run only these brokers in the sections that compare with Kafka")
+    parser.add_argument("--systems", choices=SYSTEMS, nargs="+", help="run only these brokers; `nexmark` then runs without Flink")
     parser.add_argument("--quick", action="store_true", help="tiny sizes, to test the benchmark itself")
     parser.add_argument("--rounds", type=positive, help="default: 3, or 1 with --quick")
     parser.add_argument("--commit", default="HEAD", help="the commit from which the binary was built (default: %(default)s)")
-    parser.add_argument("--timeout", type=int, metavar="SECONDS", help="limit for one section (default: 1800, or four hours for `partitions`)")
+    parser.add_argument("--timeout", type=int, metavar="SECONDS", help="limit for one section (default: 1800, but more for `nexmark` and `partitions`)")
     parser.add_argument("--output", type=Path, metavar="DIRECTORY", help="save the rounds here instead, and write no page")
     parser.add_argument("--render", action="store_true", help="measure nothing, and write the pages from the saved sections")
     keyed = parser.add_argument_group("the section `partitions`")

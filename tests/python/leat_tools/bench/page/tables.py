@@ -83,6 +83,9 @@ def nexmark(results: Results) -> Iterator[Table]:
 
     queries, unit = results.saved["queries"], "CPU s per million events"
     yield Table(unit, summarized(rows(queries, "flink", "json", "cpu_s_per_million"), "Nexmark", unit), results.title("flink"))
+    for peer in results.with_baseline():
+        compared = rows(queries, peer, "json", "cpu_s_per_million")
+        yield Table(unit, [mean(compared), worst(compared), *compared], results.title(peer))
     queries, events = [query for query in queries if not Query(query).has_processing_time_windows], results.sizes["nexmark_events"][1]
     yield Table(f"CPU s for {events:,} events", [mean(rows(queries, "avro", "json", "cpu_s"))], "Avro", "JSON")
     yield Table(f"elapsed s for {events:,} events", [mean(rows(queries, "json", "two_cores", "seconds"))], "one core", "two cores")
