@@ -247,7 +247,7 @@ async fn views_with_temporal_filters_and_their_reader_have_the_same_current_time
     let start_ms = std::time::UNIX_EPOCH.elapsed().expect("a clock").as_millis() as i64;
     for topic in ["offers", "bids"] {
         let stream = format!(
-            "CREATE STREAM {topic} (item INT, expires TIMESTAMP)
+            "CREATE STREAM {topic} (item INT, expires BIGINT)
              WITH (kafka_topic='{topic}', partitions=2, dialect='standard')"
         );
         sql.execute(&stream).await.expect("a stream");
@@ -255,7 +255,7 @@ async fn views_with_temporal_filters_and_their_reader_have_the_same_current_time
         send_all(&producer, Vec::from_iter((0..6_000).map(|n| ProducerRecord::to(topic).value(row(n))))).await;
         let view = format!(
             "CREATE MATERIALIZED VIEW open_{topic} WITH (partitions=2) AS
-             SELECT item, COUNT(*) AS n FROM {topic} WHERE expires > NOW() GROUP BY item"
+             SELECT item, COUNT(*) AS n FROM {topic} WHERE TO_TIMESTAMP_LTZ(expires, 3) > NOW() GROUP BY item"
         );
         sql.execute(&view).await.expect("a view");
     }
@@ -266,7 +266,7 @@ async fn views_with_temporal_filters_and_their_reader_have_the_same_current_time
              SELECT SUM(n) AS balance, SUM(ABS(n)) AS entries FROM (SELECT n FROM open_offers UNION ALL {other}) AS u;"
         )
     };
-    let own_filter = "SELECT -1 FROM offers WHERE expires > NOW()";
+    let own_filter = "SELECT -1 FROM offers WHERE TO_TIMESTAMP_LTZ(expires, 3) > NOW()";
     let script = difference("of_views", 1, "SELECT -n FROM open_bids") + &difference("with_filter", 1, own_filter);
     sql.execute(&script).await.expect("two views");
     let statements = ["SAVEPOINT with_filter 'a'", "SAVEPOINT of_views 'b'", "PAUSE open_offers; RESUME open_offers"];
@@ -297,13 +297,13 @@ async fn a_reader_that_shares_the_clock_of_an_idle_view_publishes_no_expired_row
     }
     let mut fixture = Fixture::new().await;
     let stream = |name: &str| {
-        format!(
-            "CREATE STREAM {name} (expires TIMESTAMP) WITH (kafka_topic='{name}', partitions=1, dialect='standard');"
-        )
+        format!("CREATE STREAM {name} (expires BIGINT) WITH (kafka_topic='{name}', partitions=1, dialect='standard');")
     };
-    let views = "CREATE MATERIALIZED VIEW open_offers AS SELECT COUNT(*) AS n FROM offers WHERE expires > NOW();
+    let views = "CREATE MATERIALIZED VIEW open_offers AS
+        SELECT COUNT(*) AS n FROM offers WHERE TO_TIMESTAMP_LTZ(expires, 3) > NOW();
         CREATE MATERIALIZED VIEW both_kinds AS SELECT SUM(n) AS n
-        FROM (SELECT n FROM open_offers UNION ALL SELECT 100 FROM bids WHERE expires > NOW()) AS u;";
+        FROM (SELECT n FROM open_offers
+            UNION ALL SELECT 100 FROM bids WHERE TO_TIMESTAMP_LTZ(expires, 3) > NOW()) AS u;";
     fixture.execute(&(stream("offers") + &stream("bids") + views)).await;
     let bootstrap = fixture.broker.bootstrap();
     let producer = Producer::builder().bootstrap(&bootstrap).build().await.expect("a producer");
