@@ -75,6 +75,8 @@ pub(super) struct Report {
     pub(super) cut: u64,
     /// The partitions of the internal topic that have rows of the step.
     pub(super) targets: Vec<i32>,
+    /// The size of those rows.
+    pub(super) bytes: u64,
     /// The records for all partitions of a stage.
     pub(super) broadcasts: Vec<Vec<u8>>,
     pub(super) position: Option<Position>,
@@ -199,6 +201,7 @@ impl Report {
         self.step.put(&mut out);
         put_uint(&mut out, self.cut);
         put_list(&mut out, self.targets.iter(), put_partition);
+        put_uint(&mut out, self.bytes);
         put_records(&mut out, &self.broadcasts);
         self.position.into_iter().for_each(|position| position.put(&mut out));
         out
@@ -213,9 +216,10 @@ impl Report {
         }
         let report = decode(reader.take(reader.remaining())?, REPORT, |reader| {
             let (step, cut) = (Step::read(reader)?, reader.uint()?);
-            let (targets, broadcasts) = (read_list(reader, read_partition)?, read_records(reader)?);
+            let (targets, bytes, broadcasts) =
+                (read_list(reader, read_partition)?, reader.uint()?, read_records(reader)?);
             let position = (!reader.is_empty()).then(|| Position::read(reader)).transpose()?;
-            Ok(Report { step, cut, targets, broadcasts, position, cut_barrier })
+            Ok(Report { step, cut, targets, bytes, broadcasts, position, cut_barrier })
         });
         report?.ok_or(CorruptState("a record is not for the sequencer"))
     }
@@ -270,11 +274,12 @@ mod tests {
             step,
             cut: 4,
             targets: vec![5, 6],
+            bytes: 70,
             broadcasts: broadcasts.clone(),
             position: None,
             cut_barrier: None,
         };
-        let golden = [20, 1, 2, 3, 4, 2, 5, 6, 1, 2, 17, 9];
+        let golden = [20, 1, 2, 3, 4, 2, 5, 6, 70, 1, 2, 17, 9];
         assert_eq!((report.encode(), Report::decode(&golden)), (golden.to_vec(), Ok(report.clone())));
         let report = Report { position: Some(Position { offset: 4, is_complete: true }), ..report };
         let with_position = [&golden[..], &[8, 1]].concat();

@@ -22,6 +22,7 @@ pub(in crate::graph_stage) struct Outbox {
     last_step: Step,
     /// Those of the current step.
     targets: BTreeSet<i32>,
+    bytes: u64,
     broadcasts: Vec<Vec<u8>>,
     /// Only in a source with boundaries.
     source: Option<SourcePosition>,
@@ -50,6 +51,7 @@ impl Outbox {
             sequencer,
             last_step: Step { sender, number: 0 },
             targets: BTreeSet::new(),
+            bytes: 0,
             broadcasts: Vec::new(),
             source: config.boundary_scans().contains(&config.stage).then(SourcePosition::default),
             cut_barrier: None,
@@ -87,7 +89,10 @@ impl Outbox {
         let broadcasts = out.extract_if(first.., |it| it.target == Target::Merge(self.sequencer));
         self.broadcasts.extend(broadcasts.filter_map(|it| it.value));
         let partition = |it: &Emission| if let Target::Merge(partition) = it.target { Some(partition) } else { None };
-        self.targets.extend(out[first..].iter().filter_map(partition));
+        for (partition, rows) in out[first..].iter().filter_map(|it| Some((partition(it)?, &it.value))) {
+            self.targets.insert(partition);
+            self.bytes += rows.as_ref().map_or(0, Vec::len) as u64;
+        }
     }
 
     /// Ends the current step. See [`Report::cut`]: the sequencer waits for those of a cut, even if they are empty.
@@ -103,8 +108,8 @@ impl Outbox {
         self.last_step.number += 1;
         let (step, targets) = (self.last_step, Vec::from_iter(std::mem::take(&mut self.targets)));
         out.extend(targets.iter().map(|&partition| emission(partition, step.encode_end())));
-        let report =
-            Report { step, cut, targets, broadcasts: std::mem::take(&mut self.broadcasts), position, cut_barrier };
+        let (bytes, broadcasts) = (std::mem::take(&mut self.bytes), std::mem::take(&mut self.broadcasts));
+        let report = Report { step, cut, targets, bytes, broadcasts, position, cut_barrier };
         out.push(emission(self.sequencer, report.encode()));
     }
 
@@ -112,6 +117,7 @@ impl Outbox {
         let mut state = Vec::new();
         put_uint(&mut state, self.last_step.number);
         put_list(&mut state, self.targets.iter(), put_partition);
+        put_uint(&mut state, self.bytes);
         put_records(&mut state, &self.broadcasts);
         if let Some(source) = self.source {
             put_int(&mut state, source.offset);
@@ -123,7 +129,7 @@ impl Outbox {
     pub(in crate::graph_stage) fn restore(&mut self, store: &mut Store) -> Result<(), StageError> {
         Area::Outbox.restore(store, |reader| {
             (self.last_step.number, self.targets) = (reader.uint()?, read_list(reader, read_partition)?);
-            self.broadcasts = read_records(reader)?;
+            (self.bytes, self.broadcasts) = (reader.uint()?, read_records(reader)?);
             if let Some(source) = &mut self.source {
                 *source = SourcePosition { offset: reader.int()?, reported: Position::read(reader)? };
             }

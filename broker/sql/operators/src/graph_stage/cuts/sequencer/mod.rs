@@ -35,8 +35,10 @@ use crate::graph_stage::message::{self, Body};
 use crate::graph_stage::receiver::Fed;
 use crate::stage::{Emission, StageError};
 
-/// A cut ends at a tick, or with this many steps. The cuts of a replay must be the same, so this cannot change.
+/// A cut ends at a tick, with this many steps, or with rows of this size for each output partition, so that the sink's
+/// changes rarely spill. The cuts of a replay must be the same, so these cannot change.
 const STEPS_MAX: u64 = 256;
+const PARTITION_BYTES_MAX: u64 = 128 << 10;
 
 const PAGE_LEN: usize = 1024;
 
@@ -62,10 +64,12 @@ struct Stage {
 #[derive(Debug, Default)]
 pub(in crate::graph_stage) struct Sequencer {
     stages: Vec<Stage>,
-    /// The cut that takes new steps, and how many it has.
+    /// The cut that takes new steps, how many it has, and the size of their rows.
     open_cut: u64,
     open_steps: u64,
+    open_bytes: u64,
     steps_max: u64,
+    bytes_max: u64,
     /// Keeps the stored reports of a cut in the order of the log.
     report_count: u64,
     /// The last cut that each task of an exchange stage has reported.
@@ -140,6 +144,7 @@ impl Sequencer {
             open_cut: 1,
             open_steps: 0,
             steps_max: if config.writes_every_update() { 1 } else { STEPS_MAX },
+            bytes_max: PARTITION_BYTES_MAX * u64::from(config.output_partitions.unsigned_abs()),
             report_count: 0,
             applied: BTreeMap::new(),
             alignment: Alignment::new(source_count, graph.cut_scans()),
@@ -225,7 +230,7 @@ impl Sequencer {
                 store.put(Area::Clocks.of(stage.id as u64).group(), &key(self.open_cut, 0), &clock_ms.to_be_bytes())?;
             }
         }
-        (self.open_cut, self.open_steps) = (self.open_cut + 1, 0);
+        (self.open_cut, self.open_steps, self.open_bytes) = (self.open_cut + 1, 0, 0);
         Ok(())
     }
 
@@ -342,7 +347,7 @@ impl Sequencer {
                 self.start_next_cut(clock_ms.filter(|_| announced == savepoint), store)?;
             }
             Some(Aligned::CutBarrier(barrier)) => self.end_cut_at_barrier(barrier, offset, store)?,
-            None if self.open_steps >= self.steps_max => self.end_cut(store)?,
+            None if self.open_steps >= self.steps_max || self.open_bytes > self.bytes_max => self.end_cut(store)?,
             None => {}
         }
         Ok(())
@@ -371,7 +376,9 @@ impl Sequencer {
             }
         }
         self.report_count += 1;
-        self.open_steps += u64::from(cut == self.open_cut);
+        if cut == self.open_cut {
+            (self.open_steps, self.open_bytes) = (self.open_steps + 1, self.open_bytes.saturating_add(report.bytes));
+        }
         Ok(())
     }
 
@@ -454,7 +461,7 @@ impl Sequencer {
 
     pub(in crate::graph_stage) fn save(&self, store: &mut Store) -> Result<(), StageError> {
         let (mut state, next_cuts) = (Vec::new(), self.stages.iter().map(|stage| stage.next_cut));
-        let numbers = [self.open_cut, self.open_steps, self.report_count].into_iter().chain(next_cuts);
+        let numbers = [self.open_cut, self.open_steps, self.open_bytes, self.report_count].into_iter().chain(next_cuts);
         numbers.for_each(|number| put_uint(&mut state, number));
         put_list(&mut state, self.applied.iter(), |out, (task, &cut)| {
             task.put(out);
@@ -480,7 +487,9 @@ impl Sequencer {
 
     pub(in crate::graph_stage) fn restore(&mut self, store: &mut Store) -> Result<(), StageError> {
         Area::Sequencer.restore(store, |reader: &mut Reader<'_>| {
-            (self.open_cut, self.open_steps, self.report_count) = (reader.uint()?, reader.uint()?, reader.uint()?);
+            for number in [&mut self.open_cut, &mut self.open_steps, &mut self.open_bytes, &mut self.report_count] {
+                *number = reader.uint()?;
+            }
             for stage in &mut self.stages {
                 stage.next_cut = reader.uint()?;
             }

@@ -7,6 +7,7 @@ struct Run {
     sequencer: Sequencer,
     store: Store,
     offset: i64,
+    step_bytes: u64,
     /// That of the barriers.
     clock_ms: Option<i64>,
 }
@@ -21,6 +22,7 @@ impl Run {
             sequencer: Run::sequencer(stage_count, steps_max),
             store: Store::new(Backend::in_memory(1 << 20)),
             offset: 0,
+            step_bytes: 0,
             clock_ms: None,
         }
     }
@@ -37,7 +39,7 @@ impl Run {
             next_cut: 1,
         };
         let (stages, alignment) = ((1..=stage_count).map(stage).collect(), Alignment::new(1, vec![0]));
-        Sequencer { stages, open_cut: 1, steps_max, alignment, ..Sequencer::default() }
+        Sequencer { stages, open_cut: 1, steps_max, bytes_max: 100, alignment, ..Sequencer::default() }
     }
 
     /// Finishes an entry, and restarts from a snapshot. Returns the cuts that were sent.
@@ -52,7 +54,8 @@ impl Run {
 
     fn report(&mut self, step: Step, cut: u64, targets: Vec<i32>, barrier: Option<u64>) -> Vec<Cut> {
         let cut_barrier = barrier.map(|id| CutBarrier { id, partitions: 2, clock_ms: self.clock_ms });
-        let report = Report { step, cut, targets, broadcasts: Vec::new(), position: None, cut_barrier };
+        let report =
+            Report { step, cut, targets, bytes: self.step_bytes, broadcasts: Vec::new(), position: None, cut_barrier };
         self.sequencer.receive(self.offset, &report.encode(), &mut self.store).unwrap();
         self.offset += 1;
         self.settle()
@@ -158,4 +161,11 @@ fn a_later_clock_gives_way_to_a_savepoint_that_holds_it() {
     run.sources(&[(0, 2, Some(7)), (1, 2, Some(7))]);
     let barriers = run.sequencer.cut_barriers();
     assert_eq!((barriers.reached, barriers.clock_ms, barriers.ended), (Some(7), 1_000, [other].into()));
+}
+
+#[test]
+fn a_cut_ends_once_its_rows_are_large() {
+    let mut run = Run { step_bytes: 60, ..Run::new(1, STEPS_MAX) };
+    let cuts = run.sources(&[(0, 1, None), (1, 1, None), (0, 2, None), (0, 3, None), (1, 2, None)]);
+    assert_eq!(cuts, [[(0, 1), (1, 1)], [(0, 2), (0, 3)]]);
 }
