@@ -20,6 +20,7 @@ pub struct Builder {
     /// Space for the batch header, followed by the uncompressed records.
     bytes: Vec<u8>,
     record_count: i32,
+    next_offset_delta: i32,
     base_timestamp: i64,
     max_timestamp: i64,
     producer_id_epoch_sequence: (i64, i16, i32),
@@ -43,6 +44,7 @@ impl Builder {
             level,
             bytes,
             record_count: 0,
+            next_offset_delta: 0,
             base_timestamp: NO_TIMESTAMP,
             max_timestamp: NO_TIMESTAMP,
             producer_id_epoch_sequence: (NO_PRODUCER_ID, NO_PRODUCER_EPOCH, NO_SEQUENCE),
@@ -58,7 +60,7 @@ impl Builder {
         }
         let timestamp_delta = timestamp.wrapping_sub(self.base_timestamp);
         self.max_timestamp = self.max_timestamp.max(timestamp);
-        let body_len = body_size(timestamp_delta, self.record_count, key, value, headers);
+        let body_len = body_size(timestamp_delta, self.next_offset_delta, key, value, headers);
         let out = &mut self.bytes;
         // Reserve the exact size, so that the last record does not reallocate a correctly sized
         // buffer.
@@ -66,7 +68,7 @@ impl Builder {
         put_varint(out, body_len as i32);
         out.push(0);
         put_varlong(out, timestamp_delta);
-        put_varint(out, self.record_count);
+        put_varint(out, self.next_offset_delta);
         put_nullable(out, key);
         put_nullable(out, value);
         put_varint(out, headers.len() as i32);
@@ -75,9 +77,15 @@ impl Builder {
             put_nullable(out, header.value.as_deref());
         }
         self.record_count += 1;
+        self.next_offset_delta += 1;
         if self.compression == Compression::None {
             self.crc.maybe_update(&self.bytes[HEADER_LEN..]);
         }
+    }
+
+    /// Leaves a gap before the next record, as compaction does. Brokers accept no such batch from a producer.
+    pub fn skip_to(&mut self, offset_delta: u16) {
+        self.next_offset_delta = self.next_offset_delta.max(offset_delta.into());
     }
 
     /// The number of records so far.
@@ -146,7 +154,7 @@ impl Builder {
             magic: MAGIC,
             crc: 0,
             attributes: self.attributes | i16::from(self.compression.id()),
-            last_offset_delta: self.record_count - 1,
+            last_offset_delta: self.next_offset_delta - 1,
             base_timestamp: self.base_timestamp,
             max_timestamp: self.max_timestamp,
             producer_id,

@@ -362,3 +362,23 @@ async fn a_copy_keeps_the_columns_and_units_of_a_released_subject() {
     assert!(notices(&fixture.sql, "SELECT n FROM sales;").await.contains("declare the column as BIGINT"));
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_of_another_type_replaces_no_row_in_a_long_log() {
+    if skip_unless_leat("a_record_of_another_type_replaces_no_row_in_a_long_log") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let registry = Registry::at(fixture.broker.http_addresses()[0]);
+    for (id, name) in (1..).zip(["Sale", "Refund"]) {
+        let schema = json!({"type": "record", "name": name, "fields": [{"name": "n", "type": "int"}]});
+        assert_eq!(registry.register(&format!("sales-{name}"), "AVRO", &schema.to_string()), id);
+    }
+    let table = "CREATE TABLE sales (id STRING PRIMARY KEY, n INT)
+        WITH (kafka_topic='sales', value_format='AVRO', value_schema_full_name='Sale', partitions=1)";
+    fixture.execute(table).await;
+    let records = (0..100).flat_map(|key| [sale(1, false, 2), sale(2, false, 1)].map(|it| it.key(key.to_string())));
+    super::inference::send_all(&fixture.producer, Vec::from_iter(records)).await;
+    expect_rows(&fixture.sql, "SELECT SUM(n) FROM sales", json!([[200]])).await;
+    fixture.stop();
+}

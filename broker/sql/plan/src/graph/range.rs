@@ -73,7 +73,7 @@ fn possible_values(condition: &Expr) -> Option<(usize, RangeInclusive<i64>)> {
 }
 
 /// Like [`possible_values`], for any operand.
-fn compared_values(condition: &Expr) -> Option<(&Expr, RangeInclusive<i64>)> {
+pub(super) fn compared_values(condition: &Expr) -> Option<(&Expr, RangeInclusive<i64>)> {
     let constant = |expr: &Expr| expr.is_constant().then(|| expr.eval(&[]).ok()?.as_int()).flatten();
     match condition {
         Expr::Compare(comparison, left, right) => {

@@ -12,7 +12,7 @@ use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use leat_metadata::Topic;
 use leat_operators::ScanInput;
 use leat_plan::StartPosition;
-use leat_plan::graph::ScanRange;
+use leat_plan::graph::{ScanPruning, ScanRange};
 use leat_planner::notice::{Code, Notice};
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
@@ -20,6 +20,7 @@ use prost::Message as _;
 
 use super::fetch::{Fetch, FetchResponse};
 use super::prefetch::{self, Prefetcher};
+use super::pruning::Pruning;
 use super::replica::{self, OUTAGE_TIMEOUT, RETRY_BACKOFF, START_TIMEOUT, cannot_read};
 use super::seek::Seek;
 use super::watch::{Tail, Watch, WatchedPartition};
@@ -215,6 +216,14 @@ impl<'a> Cursors<'a> {
         }
     }
 
+    /// Lets the replicas leave out records, for those of the cursors from `first_index` on that are bounded.
+    pub fn prune(&mut self, first_index: usize, pruning: &ScanPruning) {
+        let pruning = Pruning::new(pruning);
+        for cursor in self.cursors[first_index..].iter_mut().filter(|cursor| cursor.next.is_bounded) {
+            cursor.next.pruning.clone_from(&pruning);
+        }
+    }
+
     /// Appends a cursor at the start of a partition that was added to a topic, if there is one.
     /// Returns the index of the cursor of the partition before it.
     pub fn open_added_partition(&mut self) -> Option<usize> {
@@ -224,7 +233,7 @@ impl<'a> Cursors<'a> {
         };
         let last = self.last_cursors.iter_mut().find(|last| has_next(self.cursors[**last].group))?;
         let previous = std::mem::replace(last, self.cursors.len());
-        let Cursor { group, ref topic, next, .. } = self.cursors[previous];
+        let Cursor { group, ref topic, ref next, .. } = self.cursors[previous];
         let fetch = Fetch {
             until_offset: i64::MAX,
             min_timestamp: next.min_timestamp,
@@ -259,7 +268,7 @@ impl<'a> Cursors<'a> {
         let reads = (self.cursors.iter().enumerate().skip(index).take(prefetch::PARTITIONS_MAX))
             .take_while(|(other, cursor)| *other == index || cursor.group.partition > 0)
             .filter(|(_, cursor)| is_eligible(cursor))
-            .map(|(other, cursor)| (other, cursor.group, Fetch { bytes_max, ..cursor.next }));
+            .map(|(other, cursor)| (other, cursor.group, Fetch { bytes_max, ..cursor.next.clone() }));
         let memory_bytes = |it: &FetchResponse| (it.encoded_len() + size_of_val(&it.entries[..])) as u64;
         Box::pin(self.prefetcher.fetch(pipelines, &self.account, reads, memory_bytes)).await;
     }
@@ -297,7 +306,7 @@ impl<'a> Cursors<'a> {
         }
         let tail = tail.filter(|_| !next.is_done());
         (cursor.watched, cursor.caught_up_at) = (tail.map(|tail| (node, tail)), tail.map(|_| now));
-        if std::mem::replace(&mut cursor.next, next) == next {
+        if std::mem::replace(&mut cursor.next, next) == cursor.next {
             return Ok(None);
         }
         self.last_entry_at = now;

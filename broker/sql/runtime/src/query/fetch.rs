@@ -9,6 +9,7 @@ use leat_protocol::records::BatchHeader;
 use leat_storage::LogReader;
 use prost::Message;
 
+use super::pruning::Pruning;
 use super::replica::{Precondition, Read, Replica, knows_tail, last_term, unavailable};
 use super::watch::Tail;
 use super::{Operation, READ_BYTES_MAX};
@@ -21,7 +22,7 @@ pub(super) const UNKNOWN_INDEX: u64 = 0;
 const SCAN_BYTES_MAX: u32 = 2 << 20;
 
 /// A query's position in a partition, and the request for what follows it.
-#[derive(Clone, Copy, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message)]
 pub(super) struct Fetch {
     #[prost(int64, tag = "1")]
     pub(super) offset: i64,
@@ -53,6 +54,8 @@ pub(super) struct Fetch {
     /// The statement number of the stream or table that the query reads.
     #[prost(uint64, optional, tag = "12")]
     pub(super) declaration: Option<u64>,
+    #[prost(message, optional, tag = "13")]
+    pub(super) pruning: Option<Pruning>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -108,6 +111,10 @@ impl Fetch {
         if self.bytes_max == 0 { READ_BYTES_MAX } else { self.bytes_max.min(SCAN_BYTES_MAX) }
     }
 
+    fn log_read_bytes(&self) -> u32 {
+        self.pruning.iter().fold(self.read_bytes(), |bytes, pruning| pruning.limit(bytes))
+    }
+
     pub(super) fn is_done(&self) -> bool {
         self.is_bounded && self.has_reached_end()
     }
@@ -127,13 +134,25 @@ impl FetchResponse {
         Ok(())
     }
 
+    /// Returns false if the log has to be read instead.
+    fn read_pruned(&mut self, replica: &Replica, reader: &LogReader) -> Result<bool, Error> {
+        let (offsets, bytes_max) =
+            (self.next.offset..self.next.end_offset.min(self.next.until_offset), self.next.read_bytes());
+        let Some(pruning) = &mut self.next.pruning else { return Ok(false) };
+        let Some((batches, next_offset)) = pruning.read(replica, reader, offsets, bytes_max)? else { return Ok(false) };
+        batches.into_iter().try_for_each(|batch| self.push_batch(batch))?;
+        (self.next.offset, self.next.index) = (next_offset, UNKNOWN_INDEX);
+        self.next.end_offset = self.next.end_offset.max(reader.first_entry()?.1);
+        Ok(true)
+    }
+
     fn read_compacted(
         &mut self,
         partition: &Partition,
         reader: &LogReader,
         (first_index, end_offset): (u64, i64),
     ) -> Result<(), Error> {
-        let read = log::committed_batches(partition, reader, self.next.offset, end_offset, self.next.read_bytes())?;
+        let read = log::committed_batches(partition, reader, self.next.offset, end_offset, self.next.log_read_bytes())?;
         let (batches, next_offset) = read.unwrap_or((Vec::new(), end_offset));
         log::check_retained(partition, self.next.offset)?;
         // Compaction may have removed a record in favor of one after the query's end.
@@ -152,7 +171,7 @@ impl FetchResponse {
     }
 
     fn read_entries(&mut self, partition: &Partition, tail: Tail) -> Result<(), Error> {
-        let (index, bytes_max) = (self.next.index, self.next.read_bytes());
+        let (index, bytes_max) = (self.next.index, self.next.log_read_bytes());
         let entries =
             log::read_stable(partition, index, |reader, end| reader.read_entries(index, end, bytes_max.into()))?;
         self.is_verified = true;
@@ -212,10 +231,12 @@ impl Read for Fetch {
         self.has_reached_end()
     }
 
-    fn read(&self, Replica { partition, .. }: &Replica) -> Result<FetchResponse, Error> {
+    fn read(&self, replica: &Replica) -> Result<FetchResponse, Error> {
+        let partition = &replica.partition;
         log::check_start(partition)?;
         let (tail, offset) = (Tail::of(partition), self.offset.max(partition.log_start()));
-        let mut response = FetchResponse::new(Fetch { offset, term: self.term.max(last_term(partition)), ..*self });
+        let mut response =
+            FetchResponse::new(Fetch { offset, term: self.term.max(last_term(partition)), ..self.clone() });
         response.deleted_offsets = if self.term > 0 { offset - self.offset } else { 0 };
         let finish = |response: FetchResponse| match knows_tail(partition) {
             true => Ok(response),
@@ -224,13 +245,17 @@ impl Read for Fetch {
         };
         let Some(reader) = partition.reader() else { return finish(FetchResponse { tail: Some(tail), ..response }) };
         let first_entry = reader.first_entry()?;
-        let result = if self.index <= first_entry.0 && offset < first_entry.1 {
-            response.read_compacted(partition, &reader, first_entry)
-        } else {
-            if self.index < first_entry.0 {
-                response.next.index = log::entry_index_of(&reader, offset)?;
+        let result = match response.read_pruned(replica, &reader) {
+            Ok(false) if self.index <= first_entry.0 && offset < first_entry.1 => {
+                response.read_compacted(partition, &reader, first_entry)
             }
-            response.read_entries(partition, tail)
+            Ok(false) => {
+                if self.index < first_entry.0 {
+                    response.next.index = log::entry_index_of(&reader, offset)?;
+                }
+                response.read_entries(partition, tail)
+            }
+            pruned => pruned.map(drop),
         };
         match result {
             Err(_) if reader.first_entry()? != first_entry || partition.log_start() > offset => {

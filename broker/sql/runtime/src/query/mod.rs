@@ -15,6 +15,7 @@ mod key_index;
 mod lookup;
 mod page;
 mod prefetch;
+mod pruning;
 mod registry;
 mod replica;
 mod seek;
@@ -56,12 +57,14 @@ const READ_BYTES_MAX: u32 = 256 << 10;
 pub struct Queries {
     registry: registry::Registry,
     key_indexes: Arc<key_index::KeyIndexes>,
+    pruning_caches: Arc<pruning::PruningCaches>,
     peer_account: Mutex<Option<Arc<Account>>>,
 }
 
 impl Queries {
     pub(crate) fn remove_unused_indexes(&self, server: &Server) {
         self.key_indexes.remove_unused(server);
+        self.pruning_caches.remove_unused(server);
     }
 }
 

@@ -10,6 +10,7 @@ use leat_storage::LogReader;
 use prost::Message;
 
 use super::key_index::{CACHED_RECORDS_MAX, IndexRecord, IndexUpdate, KeyDecoder, KeyIndexes, LogState, Lookup};
+use super::pruning::Pruning;
 use super::replica::{Precondition, Read, Replica, last_term, unavailable};
 use super::table::{KeyRange, KeyedRecord};
 use super::{Operation, READ_BYTES_MAX};
@@ -35,6 +36,8 @@ pub(super) struct PageRequest {
     /// `end_offset` is that of a view's cut, so a later record must not replace an earlier one.
     #[prost(bool, tag = "6")]
     pub(super) is_cut: bool,
+    #[prost(message, optional, tag = "7")]
+    pub(super) pruning: Option<Pruning>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -169,8 +172,8 @@ impl Read for PageRequest {
         let reader = partition.reader().filter(|_| self.offset == 0 || end_offset == self.end_offset);
         let reader = reader.ok_or_else(|| unavailable("its replica is behind"))?;
         let ends_at_open_transaction = self.ends_at_open_transaction || end_offset < self.end_offset;
-        let (range, term) = (self.range.clone(), last_term(partition));
-        let next = PageRequest { range, offset, end_offset, term, ends_at_open_transaction, is_cut: self.is_cut };
+        let next =
+            PageRequest { offset, end_offset, term: last_term(partition), ends_at_open_transaction, ..self.clone() };
         let mut page = Page { records: Vec::new(), next };
         let (mut indexer, mut scanned) = (Indexer::default(), None);
         if self.range.uses_index()
@@ -181,8 +184,13 @@ impl Read for PageRequest {
                 indexer = Indexer::new(&self.range, replica);
             }
             page.look_up(&reader, lookup, &mut indexer)?;
+        } else if let Some(pruning) = page.next.pruning.as_mut().filter(|_| !self.range.uses_index())
+            && let Some(read) = pruning.read(replica, &reader, offset..end_offset, READ_BYTES_MAX)?
+        {
+            page.scan(Some(read), &mut indexer)?;
         } else {
-            let read = log::committed_batches(partition, &reader, offset, end_offset, READ_BYTES_MAX)?;
+            let bytes_max = page.next.pruning.iter().fold(READ_BYTES_MAX, |bytes, pruning| pruning.limit(bytes));
+            let read = log::committed_batches(partition, &reader, offset, end_offset, bytes_max)?;
             indexer = Indexer::new(&self.range, replica);
             page.scan(read, &mut indexer)?;
             scanned = Some(offset..page.next.offset);

@@ -16,6 +16,7 @@ use leat_values::guard;
 use prost::Message;
 
 use super::key_index::KeyIndexes;
+use super::pruning::PruningCaches;
 use super::{Operation, READ_BYTES_MAX, Request, peer_account, send};
 use crate::account::{Account, Reservation};
 use crate::scheduler::{Interrupted, Priority};
@@ -57,6 +58,7 @@ pub(super) struct Precondition {
 pub(super) struct Replica {
     pub(super) partition: Arc<Partition>,
     pub(super) key_indexes: Arc<KeyIndexes>,
+    pub(super) pruning_caches: Arc<PruningCaches>,
     pub(super) index_bytes_max: usize,
     pub(super) schemas: Schemas,
 }
@@ -232,6 +234,7 @@ async fn serve<R: Read, T: Send + 'static>(
     let replica = Replica {
         partition: partition.clone(),
         key_indexes: pipelines.queries.key_indexes.clone(),
+        pruning_caches: pipelines.queries.pruning_caches.clone(),
         index_bytes_max: (pipelines.memory.limit_bytes() / 2).min(INDEX_BYTES_MAX) as usize,
         schemas: pipelines.schemas.clone(),
     };

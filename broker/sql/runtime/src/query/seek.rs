@@ -10,7 +10,7 @@ use super::replica::{Precondition, Read, Replica, last_term};
 use crate::{Error, log};
 
 /// Requests the first [`Fetch`] of a query.
-#[derive(Clone, Copy, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message)]
 pub(super) struct Seek {
     /// The bounds so far. Its `end_offset` is the least that the query must see.
     #[prost(message, required, tag = "1")]
@@ -57,7 +57,7 @@ impl Read for Seek {
     }
 
     fn read(&self, Replica { partition, .. }: &Replica) -> Result<Fetch, Error> {
-        let mut fetch = self.fetch;
+        let mut fetch = self.fetch.clone();
         // The time index has only timestamps from 0 on.
         let timestamp = self.start_timestamp.max(Some(fetch.min_timestamp).filter(|ms| *ms > 0));
         let start_offset = log::start(partition, &timestamp.map_or(StartPosition::Earliest, StartPosition::Timestamp))?;

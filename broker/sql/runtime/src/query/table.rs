@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use leat_formats::{Header, RecordInput};
 use leat_metadata::Topic;
+use leat_plan::graph::ScanPruning;
 use leat_protocol::records::Record;
 use leat_schema::framing::{KEY_HEADER, VALUE_HEADER};
 use leat_storage::GroupId;
@@ -19,6 +20,7 @@ use super::cursors::CONCURRENT_SEEKS_MAX;
 use super::key_index::{KeyColumns, LOOKUP_KEYS_MAX};
 use super::page::{Page, PageRequest};
 use super::prefetch::{self, Prefetcher};
+use super::pruning::Pruning;
 use super::replica::{self, START_TIMEOUT, cannot_read};
 use crate::account::{Account, Reservation};
 use crate::{Error, Pipelines};
@@ -146,6 +148,14 @@ impl<'a> TableScan<'a> {
         })
     }
 
+    /// Lets the replicas leave out further records.
+    #[must_use]
+    pub fn pruned(mut self, pruning: &ScanPruning) -> TableScan<'a> {
+        let pruning = Pruning::new(pruning);
+        self.remaining.iter_mut().for_each(|(_, request)| request.pruning.clone_from(&pruning));
+        self
+    }
+
     /// A scan with the same positions and ends, for another range of keys.
     #[must_use]
     pub fn fork(&self) -> TableScan<'a> {
@@ -198,8 +208,9 @@ impl<'a> TableScan<'a> {
         if self.remaining.len() > 1
             && self.remaining.front().is_some_and(|it| is_remote(it.0) && !self.prefetcher.contains(index(it.0)))
         {
-            let reads = (self.remaining.iter().filter(|it| is_remote(it.0)).take(prefetch::PARTITIONS_MAX))
-                .map(|(group, request)| (index(*group), *group, PageRequest { range: range.clone(), ..*request }));
+            let reads = (self.remaining.iter().filter(|it| is_remote(it.0)).take(prefetch::PARTITIONS_MAX)).map(
+                |(group, request)| (index(*group), *group, PageRequest { range: range.clone(), ..request.clone() }),
+            );
             Box::pin(self.prefetcher.fetch(pipelines, account, reads, Page::memory_bytes)).await;
         }
     }

@@ -7,6 +7,7 @@ mod version;
 use leat_formats::Warnings;
 use leat_metadata::Topic;
 use leat_plan::ColumnOrigin;
+use leat_plan::graph::ScanPruning;
 use leat_planner::compile::Pull;
 use leat_planner::notice::Notice;
 use leat_sql_runtime::Pipelines;
@@ -45,7 +46,9 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
     let listed_ranges = listed_ranges(pipelines, pull, columns.as_ref());
     let (ends, notice) = cut(pipelines, pull, topic).await;
     out.send_notices(Vec::from_iter(notice)).await?;
-    let (mut scan, format) = (TableScan::open(pipelines, topic, &ends).await?, RowFormat::Table(pull.encoder()));
+    let pruning = Box::new(ScanPruning::new(&pull.source(), &pull.filter, true));
+    let mut scan = TableScan::open(pipelines, topic, &ends).await?.pruned(&pruning);
+    let format = RowFormat::Table(pull.encoder());
     out.send(Event::Columns(format.columns())).await?;
     let results = Results::new(format, pull.limit, None, true, pull.fatal_rows);
     let mut worker = Worker::new(cx, first_rows, results);
@@ -91,7 +94,7 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
             return worker.finish().await;
         }
         *worker.stages() = new_rows(KeyRange { after: last, ..all.clone() })?;
-        scan = TableScan::open(pipelines, topic, &ends).await?;
+        scan = TableScan::open(pipelines, topic, &ends).await?.pruned(&pruning);
     }
 }
 
