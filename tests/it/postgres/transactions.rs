@@ -33,7 +33,7 @@ fn a_block_refuses_what_it_cannot_guarantee() {
     let server = Server::with_events();
     server.connect().check(&[
         ("BEGIN ISOLATION LEVEL SERIALIZABLE", "E 0A000; Z I"),
-        ("SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL REPEATABLE READ", "E 0A000; Z I"),
+        ("SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL SERIALIZABLE", "E 0A000; Z I"),
         ("BEGIN; DROP STREAM events", "C BEGIN; E 25001; Z E"),
         ("ROLLBACK AND CHAIN; INSERT INTO events VALUES (1)", "C ROLLBACK; C INSERT 0 1; Z T"),
         ("SELECT 1 AS a", "T a:23; D 1; C SELECT 1; Z T"),
@@ -44,6 +44,42 @@ fn a_block_refuses_what_it_cannot_guarantee() {
         ("SET default_transaction_read_only = true", "C SET; S default_transaction_read_only=on; Z I"),
         ("DROP STREAM events", "E 25006; Z I"),
     ]);
+}
+
+#[test]
+fn repeatable_read_is_lowered_with_a_warning() {
+    Server::with_events().connect().check(&[
+        ("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY", "N 01000; C BEGIN; Z T"),
+        ("SHOW transaction_isolation", "T transaction_isolation:25; D read committed; C SHOW; Z T"),
+        ("COMMIT AND CHAIN", "C COMMIT; Z T"),
+    ]);
+}
+
+#[test]
+fn a_block_without_rows_creates_at_once_and_says_so() {
+    Server::with_events().connect().check(&[
+        ("BEGIN; CREATE TABLE t (n int)", "C BEGIN; N 01000; C CREATE TABLE; Z T"),
+        ("INSERT INTO t VALUES (1); CREATE TABLE u (n int)", "C INSERT 0 1; E 25001; Z E"),
+        ("ROLLBACK", "N 01000; C ROLLBACK; Z I"),
+        ("SELECT n FROM t", "T n:23; C SELECT 0; Z I"),
+        ("BEGIN; DROP TABLE t", "C BEGIN; E 25001; Z E"),
+        ("END; BEGIN; DROP VIEW t DELETE TOPIC", "C ROLLBACK; C BEGIN; E 25001; Z E"),
+        ("END; BEGIN; INSERT INTO t SELECT n FROM events", "C ROLLBACK; C BEGIN; E 25001; Z E"),
+    ]);
+}
+
+#[test]
+fn a_time_literal_beside_rowtime_is_an_instant() {
+    let server = Server::with_events();
+    let mut client = server.connect();
+    client.rows("INSERT INTO events (n, ROWTIME) VALUES (1, 4102444800000), (2, 4102452000000)");
+    for (condition, expected) in [
+        ("BETWEEN '2100-01-01T00:00:00Z' AND '2100-01-01T01:00:00Z'", "1"),
+        ("> '2100-01-01T02:30:00+02:00'", "2"),
+        ("= '2100-01-01'", "1"),
+    ] {
+        assert_eq!(client.rows(&format!("SELECT n FROM events WHERE rowtime {condition}")), [expected], "{condition}");
+    }
 }
 
 #[test]

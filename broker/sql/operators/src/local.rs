@@ -266,7 +266,8 @@ impl LocalGraph {
             self.unsent.entry(partition).or_default().extend(emission.value.map(LocalMessage::Record));
         }
         self.stack.extend((outcome != RunOutcome::Idle).then_some((index, None)));
-        if outcome == RunOutcome::Idle || self.unsent_bytes >= EXCHANGE_BYTES_MAX {
+        let is_due = self.unsent_bytes >= EXCHANGE_BYTES_MAX || self.graph.limits.applies_each_partial;
+        if outcome == RunOutcome::Idle || is_due {
             self.unsent_bytes = 0;
             while let Some((partition, messages)) = self.unsent.pop_last() {
                 self.stack.push((partition.unsigned_abs() as usize, Some(messages)));

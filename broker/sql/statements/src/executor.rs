@@ -277,7 +277,7 @@ impl Executor<'_> {
             settings: if action == Action::Show(Show::Variables) { &self.settings } else { &plan.settings },
             start_savepoint: None,
             resolution: &[],
-            flush_rows: pipelines.server.config().leat_pipeline_flush_rows,
+            flush_rows: settings::flush_rows(&pipelines.server, &plan.settings),
             owner: owner.as_ref(),
         };
         let owner_notice = authorization::owner_notice(catalog, &action, stored.owner);

@@ -4,7 +4,7 @@
 use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_metadata::record::StatementStored;
-use leat_metadata::{Record, Statement};
+use leat_metadata::{Record, SQL_REVISION_LEVEL, Statement};
 use leat_plan::{ColumnOrigin, Encoding, Format, PhysicalPlan};
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX};
 use leat_planner::notice::{Code, Notice};
@@ -212,6 +212,8 @@ async fn followers(
     }
     let [old_definition, new_definition] = [&before, &after].map(|it| it.definitions.get(name));
     let gains_columns = old_definition.zip(new_definition).is_some_and(only_gains_columns);
+    let changes_delay = old_definition.zip(new_definition).is_some_and(only_changes_delay)
+        && server.image().level() >= SQL_REVISION_LEVEL;
     let (mut graphs, mut notices) =
         (Vec::new(), Vec::from_iter(old_definition.zip(new_definition).and_then(format_warning)));
     for (reader, recompiled) in affected(&before, &after, old) {
@@ -222,10 +224,10 @@ async fn followers(
         notices.extend(definitions.and_then(format_warning));
         match (&reader.plan, recompiled.recompiled_plan()) {
             // Its stored rows would lack the new values.
-            _ if reader.definition().is_some_and(|it| it.is_materialized_view) => {
+            _ if reader.definition().is_some_and(|it| it.is_materialized_view) && !changes_delay => {
                 return Err(would_change(reader, name));
             }
-            _ if old.topics.is_none() && !gains_columns => return Err(would_change(reader, name)),
+            _ if old.topics.is_none() && !gains_columns && !changes_delay => return Err(would_change(reader, name)),
             // The graph of an `INSERT INTO` runs without its text. Its source and its target can
             // only gain a column one after the other.
             (Some(plan @ PhysicalPlan::Graph(_)), Err(_))
@@ -245,7 +247,7 @@ async fn followers(
             }
             _ if old_definition.is_some_and(|it| it.view.is_some()) => return Err(would_change(reader, name)),
             (Some(PhysicalPlan::Linear(_)), _) if old.topics.is_none() => {
-                return Err(would_change(reader, name).with_hint("After UPGRADE, it can follow new columns."));
+                return Err(would_change(reader, name).with_hint("After UPGRADE, it can follow such a change."));
             }
             (None, _) | (Some(PhysicalPlan::Linear(_)), Ok(Some(PhysicalPlan::Linear(_)))) => {}
             (Some(_), Ok(None)) => return Err(would_change(reader, name)),
@@ -286,6 +288,10 @@ pub(super) fn format_mismatch((old, new): (&Definition, &Definition)) -> Option<
             new.topic
         )
     })
+}
+
+fn only_changes_delay((old, new): (&Definition, &Definition)) -> bool {
+    old != new && Definition { out_of_orderness_ms: new.out_of_orderness_ms, ..old.clone() } == *new
 }
 
 pub(super) fn only_gains_columns((old, new): (&Definition, &Definition)) -> bool {

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use leat_metadata::{ErrorKind, GENERATIONS_MAX};
+use leat_metadata::{ErrorKind, GENERATIONS_MAX, SQL_REVISION_LEVEL};
+use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::legacy;
 use leat_planner::notice::{Code, Notice};
@@ -37,6 +38,7 @@ pub(super) async fn pipeline(
 ) -> Result<(), ScriptError> {
     let (kind, name, plan) = (kind_name(&new.definition), &new.definition.name, &with_writers(old, new.plan.clone()));
     let (continuation, join_entry) = check_continues(catalog, old, new)?;
+    old.plan.iter().try_for_each(|old| check_delays(&pipelines.server, old, plan))?;
     let readers = boxed(Readers::check(pipelines, &old.statement, stored)).await?;
     let (mut notices, mut records) = (Vec::new(), Vec::new());
     let added_partitions = migration::added_partitions(pipelines, stored, Some(old), new, &mut notices);
@@ -152,6 +154,15 @@ pub(super) fn continuation(old: &PhysicalPlan, new: &PhysicalPlan) -> Result<Con
         migration if migration.is_identity() => Ok(Continuation::SameState),
         migration => Ok(Continuation::Migration(optimize::migration_notices(new, &migration))),
     }
+}
+
+/// Brokers of release 0.4.0 continue with a state only if the watermark delays stay.
+pub(super) fn check_delays(server: &Server, old: &PhysicalPlan, new: &PhysicalPlan) -> Result<(), Failure> {
+    let differs = old.sources().zip(new.sources()).any(|(old, new)| old.out_of_orderness_ms != new.out_of_orderness_ms);
+    if differs && server.image().level() < SQL_REVISION_LEVEL {
+        return Err(conflict("the watermark delay would change, which needs feature level 6"));
+    }
+    Ok(())
 }
 
 /// Checks that a plan can use the state of another without a migration.

@@ -47,7 +47,8 @@ pub(super) async fn run(
             Action::AssertRow(row) => boxed(assert::run_row(cx, &row)).await,
             Action::Print(print) => boxed(print::run(cx, &print, until_end)).await,
             query => {
-                boxed(query::run(cx, query, Options { until_end, reports_progress: session.reports_progress() })).await
+                let (reports_progress, emits_every_update) = (session.reports_progress(), session.emits_every_update());
+                boxed(query::run(cx, query, Options { until_end, reports_progress, emits_every_update })).await
             }
         }
     };

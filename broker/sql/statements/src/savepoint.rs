@@ -20,7 +20,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 
 use super::progress::end_offsets;
-use super::replace::{Continuation, conflict, continuation};
+use super::replace::{Continuation, check_delays, conflict, continuation};
 use super::stored::{commit, commit_all};
 use super::topics;
 use super::{Event, EventSender, Failure, ScriptError, boxed};
@@ -352,6 +352,7 @@ pub(super) fn resolve_start(
     let savepoint_plan = catalog
         .plan_of(&savepoint.pipeline)
         .map_err(|error| incompatible(format!("its original statement does not compile: {error}")))?;
+    check_delays(server, &savepoint_plan, plan).map_err(|it| incompatible(it.to_string()))?;
     if let Continuation::Migration(warnings) =
         continuation(&savepoint_plan, plan).map_err(|it| incompatible(it.to_string()))?
     {

@@ -23,6 +23,12 @@ pub(super) fn set(session: &mut Overrides, name: &str, value: Option<&String>) {
     };
 }
 
+/// The number of rows after which a statement with these settings emits its changed results.
+pub(super) fn flush_rows(server: &Server, settings: &Overrides) -> u64 {
+    let emits_every_update = Session::from_settings(settings.clone()).emits_every_update();
+    if emits_every_update { 1 } else { server.config().leat_pipeline_flush_rows }
+}
+
 /// Rejects a request whose settings name no dialect, which `SET` has not checked.
 pub(super) fn check_dialect(settings: &Overrides) -> Result<(), Failure> {
     let Some(name) = settings.get(DIALECT_SETTING).filter(|name| Dialect::from_name(name).is_none()) else {

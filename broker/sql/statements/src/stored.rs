@@ -37,7 +37,7 @@ impl<'a> StoredStatement<'a> {
             settings: &statement.settings,
             start_savepoint: None,
             resolution: &[],
-            flush_rows: server.config().leat_pipeline_flush_rows,
+            flush_rows: super::settings::flush_rows(server, &statement.settings),
             owner: statement.creator.as_ref(),
         }
     }
@@ -145,7 +145,8 @@ fn set_limits(server: &Server, record: &mut StatementStored) -> Result<(), optim
         bytes => bytes,
     });
     let awaits_upstream = image.level() >= leat_metadata::SQL_REVISION_LEVEL;
-    graph.limits = Limits { awaits_upstream, ..Limits::new(buffer_bytes, record_bytes) };
+    let applies_each_partial = awaits_upstream && record.flush_rows == 1;
+    graph.limits = Limits { awaits_upstream, applies_each_partial, ..Limits::new(buffer_bytes, record_bytes) };
     record.plan = optimize::encode(&graph)?.into();
     Ok(())
 }

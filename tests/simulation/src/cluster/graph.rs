@@ -48,6 +48,7 @@ pub(super) fn join_and_count() -> Graph {
         has_changing_input: false,
         keeps_empty_groups: false,
         emits_empty_result: false,
+        ttl_ms: None,
         is_batch: false,
         phase: Phase::Complete,
     };

@@ -181,6 +181,7 @@ pub(super) fn normalize(name: &str, value: &str, user: &str) -> Result<String> {
     let choose = |choices: &[&str]| choices.iter().find(|it| it.eq_ignore_ascii_case(word)).map(|it| (*it).to_owned());
     match domain.ok_or_else(|| unrecognized(name))? {
         _ if value.contains('\0') => Err(invalid("text without zero bytes")),
+        _ if is_repeatable_read(name, value) => Ok("read committed".to_owned()),
         ReadOnly => {
             Err(Error::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{name}\" cannot be changed")))
         }
@@ -214,6 +215,12 @@ pub(super) fn normalize(name: &str, value: &str, user: &str) -> Result<String> {
         User if value == user || (name, value) == ("role", "none") => Ok(value.to_owned()),
         User => Err(refuse(SqlState::INSUFFICIENT_PRIVILEGE, "the user of this connection")),
     }
+}
+
+/// DuckDB and postgres_fdw read only with this level, so it is lowered instead of refused.
+pub(super) fn is_repeatable_read(name: &str, value: &str) -> bool {
+    ["transaction_isolation", "default_transaction_isolation"].contains(&name)
+        && value.eq_ignore_ascii_case("repeatable read")
 }
 
 pub(super) fn is_utf8(encoding: &str) -> bool {

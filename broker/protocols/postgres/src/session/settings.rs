@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use leat_planner::compile::{ClientInfo, ResultType, SETTINGS};
+use leat_planner::compile::{ClientInfo, RECORD_CACHE_SETTING, ResultType, SETTINGS};
 use leat_sql::prepared::Connection;
 use leat_sql_runtime::account::Reservation;
 use leat_values::SqlState;
@@ -255,6 +255,12 @@ impl Session<'_> {
     pub(super) async fn set(&mut self, assignments: &[Assignment], is_local: bool) -> Result<()> {
         for assignment in assignments {
             Box::pin(self.settings.set(&self.connection, &self.memory, assignment, is_local)).await?;
+            if let (name, Some(value)) = assignment
+                && parameters::is_repeatable_read(name, value)
+            {
+                let message = "the isolation level is READ COMMITTED instead: each statement sees the current data";
+                self.notify(Severity::Warning, SqlState::WARNING, message);
+            }
         }
         Ok(())
     }
@@ -277,7 +283,9 @@ pub(super) fn show_columns(name: Option<&str>) -> Rc<[Column]> {
 /// The first part of the name decides, so that a misspelled setting of Leat is refused instead of
 /// becoming a parameter of the application.
 fn is_property(name: &str) -> bool {
-    name.starts_with("${") || SETTINGS.iter().any(|(other, _)| other.split('.').next() == name.split('.').next())
+    // In release 0.4.0, an application could use this one's prefix.
+    let has_prefix = |other: &str| other != RECORD_CACHE_SETTING && other.split('.').next() == name.split('.').next();
+    name.starts_with("${") || SETTINGS.iter().any(|(other, _)| *other == name || has_prefix(other))
 }
 
 /// Lets Leat's own statement validate a setting, and leaves the connection as it was.

@@ -1,6 +1,6 @@
 //! Transactions. Inserted rows stay in the session until the commit, so a rollback has nothing to
-//! undo in a log. A block refuses whatever a rollback could not undo, and any read that would miss
-//! its rows. An implicit transaction writes its rows early instead.
+//! undo in a log. A block refuses any read that would miss its rows, and the changes that cannot be
+//! reversed. An implicit transaction writes its rows early instead.
 
 use leat_sql::prepared::{Kind, PendingWrites, Statement};
 use leat_sql_runtime::account::Reservation;
@@ -23,7 +23,7 @@ pub(super) struct Transaction {
     reservations: Vec<Reservation>,
     /// The current Query message has more than one.
     pub(super) has_several_statements: bool,
-    /// While it was implicit, it changed something that a rollback does not undo.
+    /// It has changed something that a rollback does not undo.
     pub(super) has_lasting_changes: bool,
 }
 
@@ -162,8 +162,7 @@ impl Session<'_> {
             return self.discard_since(&latest.clone());
         }
         if self.transaction.has_lasting_changes {
-            let message =
-                "earlier statements of this batch have written rows or changed definitions, and are not rolled back";
+            let message = "earlier statements have written rows or changed definitions, and are not rolled back";
             self.notify(Severity::Warning, SqlState::WARNING, message);
         }
         self.restore(self.transaction.start.clone());
@@ -211,7 +210,14 @@ impl Session<'_> {
             return Err(Error::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
         if statement.kind() == Kind::Change {
-            self.transaction.refuse_in_block(statement.tag())?;
+            // Tools create tables and views within a block.
+            let tag = statement.tag();
+            if !statement.is_reversible() || !self.transaction.writes.is_empty() {
+                self.transaction.refuse_in_block(tag)?;
+            } else if self.transaction.is_block() && !self.transaction.has_lasting_changes {
+                let message = format!("{tag} takes effect at once, and ROLLBACK does not undo it");
+                self.notify(Severity::Warning, SqlState::WARNING, &message);
+            }
             return self.write().await;
         }
         if self.transaction.writes.is_empty() {

@@ -3,7 +3,7 @@
 use leat_values::expr::Expr;
 use serde::{Deserialize, Serialize};
 
-use crate::{AggregateCall, Emit, Frame, Lag, Window};
+use crate::{AggregateCall, Emit, Frame, FrameBound, Lag, Window};
 
 /// `GROUP BY`, and `DISTINCT` if there are no calls.
 ///
@@ -35,6 +35,9 @@ pub struct Aggregate {
     #[serde(skip)]
     pub is_batch: bool,
     pub phase: Phase,
+    /// See [`NodeKind::ttl_ms`](super::NodeKind::ttl_ms).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<i64>,
 }
 
 impl Aggregate {
@@ -91,9 +94,18 @@ pub struct Over {
     /// gets the session's start and end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session_gap_ms: Option<i64>,
+    /// See [`NodeKind::ttl_ms`](super::NodeKind::ttl_ms).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<i64>,
 }
 
 impl Over {
+    /// Whether a row can need earlier ones of any age.
+    pub fn has_unbounded_history(&self) -> bool {
+        let is_bounded = |frame: &Frame| matches!(frame.bound, FrameBound::Range(Some(_)) | FrameBound::Rows(Some(0)));
+        !self.lags.is_empty() || !self.frames.iter().all(is_bounded)
+    }
+
     /// The unit of the times in the operator's state.
     #[inline]
     pub fn units_per_ms(&self) -> i64 {

@@ -32,6 +32,9 @@ pub struct Limits {
     /// that its table lacks. From feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_upstream: bool,
+    /// A lowered graph emits a result for each partial aggregate, also if one log entry has several. From feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub applies_each_partial: bool,
 }
 
 impl Limits {
@@ -54,6 +57,7 @@ impl Limits {
             defers_final_windows: true,
             flushes_before_transactions: true,
             awaits_upstream: false,
+            applies_each_partial: false,
         }
     }
 

@@ -16,6 +16,9 @@ pub struct Rank {
     /// The optimizer clears this if the rank is not used, so that rows do not change when they move.
     pub has_rank_column: bool,
     pub mode: RankMode,
+    /// See [`NodeKind::ttl_ms`](super::NodeKind::ttl_ms).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<i64>,
 }
 
 /// A column to sort by.

@@ -13,6 +13,7 @@ impl NodeKind {
     /// Whether the operator acts on the watermark of an input.
     pub fn waits_for_watermark(&self, port: usize) -> bool {
         match self {
+            _ if self.ttl_ms().is_some() => true,
             NodeKind::Aggregate(aggregate) => aggregate.window.is_some(),
             NodeKind::Over(_) | NodeKind::MatchRecognize(_) | NodeKind::LateFilter(_) => true,
             NodeKind::Rank(rank) => matches!(rank.mode, RankMode::AtWatermark { .. }),
@@ -23,6 +24,30 @@ impl NodeKind {
                 JoinMode::Temporal(temporal) => port == 0 || temporal.waits_for_table,
             },
             _ => false,
+        }
+    }
+
+    /// How far the watermark must be past the latest row of a key before the key's state is forgotten. That retracts no
+    /// result, and a later row starts anew. The input is append-only. From feature level 6.
+    pub fn ttl_ms(&self) -> Option<i64> {
+        match self {
+            NodeKind::Aggregate(aggregate) => aggregate.ttl_ms,
+            NodeKind::Over(over) => over.ttl_ms,
+            NodeKind::Rank(rank) => rank.ttl_ms,
+            _ => None,
+        }
+    }
+
+    /// [`NodeKind::ttl_ms`] of an operator that has keys, and whose state no window limits.
+    pub fn ttl_ms_mut(&mut self) -> Option<&mut Option<i64>> {
+        let has_keys = !self.key_columns(0).is_empty();
+        match self {
+            NodeKind::Aggregate(aggregate) if has_keys && aggregate.window.is_none() => Some(&mut aggregate.ttl_ms),
+            NodeKind::Over(over) if has_keys && over.has_unbounded_history() => Some(&mut over.ttl_ms),
+            NodeKind::Rank(rank) if has_keys && !matches!(rank.mode, RankMode::AtWatermark { .. }) => {
+                Some(&mut rank.ttl_ms)
+            }
+            _ => None,
         }
     }
 

@@ -163,6 +163,12 @@ pub struct Corrections {
     pub has_idle_setting: bool,
     /// An inner interval join matches a row that is behind the watermark by up to the length of its interval.
     pub inner_joins_late_rows: bool,
+    /// A window function can have RisingWave's form.
+    pub has_plain_window_arguments: bool,
+    /// Flink's state TTL also applies to groups, ranks and `OVER`.
+    pub expires_keys: bool,
+    /// In the postgresql dialect, a string beside `ROWTIME` can be a time also in the zone UTC.
+    pub compares_rowtime_with_text: bool,
 }
 
 impl Corrections {
@@ -250,6 +256,9 @@ impl Corrections {
             has_quoted_calls: revision >= 1,
             has_idle_setting: revision >= 1,
             inner_joins_late_rows: revision >= 1,
+            has_plain_window_arguments: revision >= 1,
+            expires_keys: revision >= 1,
+            compares_rowtime_with_text: revision >= 1,
             coerces_inferred_columns: revision >= 1 && is_revised && version >= 3,
             records_topic_creator: revision >= 1 && is_revised && version >= 3,
             accepts_flink_hints: revision >= 1,

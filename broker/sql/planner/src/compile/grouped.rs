@@ -344,6 +344,10 @@ pub(super) fn window_shape(
     rules: DialectRules,
     context: &CompileContext,
 ) -> Result<Window, Error> {
+    if clause.has_plain_arguments && !rules.corrections.has_plain_window_arguments {
+        let message = "this form of a window function needs the latest rules and feature level 6";
+        return Err(Error::unsupported(clause.at, message).expected("(TABLE t, DESCRIPTOR(c), INTERVAL '1' MINUTE)"));
+    }
     let shape = match &clause.named_shapes {
         Some(shapes) if rules.corrections.reads_window_argument_names => shapes.by_name.clone()?,
         Some(shapes) => shapes.by_position.clone()?,

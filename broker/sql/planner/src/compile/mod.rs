@@ -93,8 +93,8 @@ pub use schemas::{
     schema_needs, source_readers,
 };
 pub use session::{
-    AllowedValues, DIALECT_SETTING, DialectRules, JOIN_ORDER_SETTING, MATERIALIZED_SETTING, QUERY_SETTINGS, SETTINGS,
-    Session, TYPE_PREFIX, ZONE_SETTING, is_secret_setting, types_of,
+    AllowedValues, DIALECT_SETTING, DialectRules, JOIN_ORDER_SETTING, MATERIALIZED_SETTING, QUERY_SETTINGS,
+    RECORD_CACHE_SETTING, SETTINGS, Session, TYPE_PREFIX, ZONE_SETTING, is_secret_setting, types_of,
 };
 pub use statement::compile;
 pub use system::{ClientInfo, CursorInfo, ParameterChange, StatementInfo};

@@ -172,6 +172,9 @@ pub enum AllowedValues {
 pub(super) const STATE_TTL_SETTING: &str = "table.exec.state.ttl";
 /// The idle timeout of the sources of a statement that have none of their own.
 const IDLE_TIMEOUT_SETTING: &str = "table.exec.source.idle-timeout";
+/// The size of ksqlDB's record cache. Only 0 has an effect.
+pub const RECORD_CACHE_SETTING: &str = "cache.max.bytes.buffering";
+const FLINK_ZONE_SETTING: &str = "table.local-time-zone";
 const RUNTIME_MODE_SETTING: &str = "execution.runtime-mode";
 const ON_ERROR_SETTING: &str = "on.error";
 /// Marks the query of `EXPLAIN ANALYZE`. Only the compiler sets it.
@@ -183,7 +186,7 @@ const COLLECT_LIST_LIMIT_SETTING: &str = "ksql.functions.collect_list.limit";
 const COLLECT_SET_LIMIT_SETTING: &str = "ksql.functions.collect_set.limit";
 
 /// All settings and their allowed values.
-pub const SETTINGS: [(&str, AllowedValues); 22] = [
+pub const SETTINGS: [(&str, AllowedValues); 23] = [
     (RULES_SETTING, AllowedValues::Keywords(&["1", "2", "3"])),
     (DIALECT_SETTING, AllowedValues::Keywords(&["ksql", "flink", "standard", "postgresql"])),
     ("auto.offset.reset", AllowedValues::Keywords(&["earliest", "latest"])),
@@ -199,6 +202,7 @@ pub const SETTINGS: [(&str, AllowedValues); 22] = [
     (ENCODING_SETTING, AllowedValues::Keywords(&["dialect", "standard"])),
     (STATE_TTL_SETTING, AllowedValues::Duration),
     (IDLE_TIMEOUT_SETTING, AllowedValues::Duration),
+    (RECORD_CACHE_SETTING, AllowedValues::Text),
     (COLLECT_LIST_LIMIT_SETTING, AllowedValues::Count),
     (COLLECT_SET_LIMIT_SETTING, AllowedValues::Count),
     (KEY_FORMAT_SETTING, AllowedValues::Keywords(FORMATS)),
@@ -351,6 +355,11 @@ impl Session {
         self.get(ANALYZE_SETTING).is_some()
     }
 
+    /// Whether each row that changes a result emits it, as in ksqlDB without its record cache.
+    pub fn emits_every_update(&self) -> bool {
+        self.get(RECORD_CACHE_SETTING).is_some_and(|bytes| bytes.parse() == Ok(0_u64))
+    }
+
     /// Whether a query that ends reports how much it has read.
     pub fn reports_progress(&self) -> bool {
         self.get(PROGRESS_SETTING) == Some("true")
@@ -466,6 +475,13 @@ pub(super) fn check(
         context.note(Notice::new(Code::NoEffect, format!("Flink's setting '{name}' has no effect.")));
         return Ok((name, None));
     }
+    if name == FLINK_ZONE_SETTING {
+        if value.is_some_and(|zone| !Zone::parse(zone).is_some_and(|zone| zone.is_utc())) {
+            let error = Error::unsupported(at, "the time zone of the Flink dialect is always UTC");
+            return Err(error.expected("'UTC', and a zone as the last argument of a window or in CONVERT_TZ"));
+        }
+        return Ok((name, None));
+    }
     let Some(values) = allowed_values(&name) else {
         let error = Error::of(SqlState::UNDEFINED_OBJECT, at, format!("there is no setting '{name}'"));
         return Err(error.suggest(&name, SETTINGS.iter().map(|(name, _)| *name)));
@@ -476,6 +492,9 @@ pub(super) fn check(
     let expected = match values {
         AllowedValues::Text if name == ZONE_SETTING && Zone::parse(written).is_none() => {
             Some("a name like Europe/Paris".to_owned())
+        }
+        AllowedValues::Text if name == RECORD_CACHE_SETTING && written.parse::<u64>().is_err() => {
+            Some("a number of bytes".to_owned())
         }
         AllowedValues::Text => return Ok((name, Some(written.to_owned()))),
         AllowedValues::Duration => super::source::parse_duration(&value, at).map(|_| None)?,

@@ -156,6 +156,9 @@ impl Lineages {
                 |input: &usize| Edge { lineages: &outputs[*input].columns, columns: &graph.nodes[*input].columns };
             let inputs: Vec<Edge<'_>> = node.inputs.iter().map(edge).collect();
             let mut calls = Vec::<usize>::new();
+            if !matches!(node.kind, NodeKind::Calc(_)) {
+                facts.push(("whether the state has a TTL", node.kind.ttl_ms().is_some().to_string()));
+            }
             let mut output: Vec<usize> = match &node.kind {
                 NodeKind::Scan(scan) => self.of_scan(&scan.source, node, graph.slot(id), &mut facts),
                 NodeKind::Calc(calc) => {
@@ -216,7 +219,6 @@ impl Lineages {
             ("the source's topic", source.topic.clone()),
             ("the event time", format!("{time:?}")),
             ("the option history", source.unordered_history.to_string()),
-            ("the watermark delay", source.out_of_orderness_ms.to_string()),
             ("the use of only the source's final results", source.final_results_only.to_string()),
             ("the version of the rules", source.idle_keeps_empty_windows.to_string()),
         ]);
@@ -262,6 +264,8 @@ impl Lineages {
     fn of_operator(&mut self, kind: &NodeKind, inputs: &[Edge<'_>], facts: &mut Vec<Fact>) -> Vec<usize> {
         let mut parameters = kind.clone();
         map_references(&mut parameters, &|port, column| inputs[port].lineages[column]);
+        // A timer that fires checks the current TTL.
+        parameters.ttl_ms_mut().map(Option::take);
         // These joins never retract a result. Their condition includes parts of `WHERE`.
         if let NodeKind::Join(join) = &mut parameters
             && matches!(join.mode, JoinMode::Lookup(_) | JoinMode::Temporal(_))

@@ -24,9 +24,10 @@ pub fn explain(graph: &Graph) -> Vec<(String, String)> {
             let inputs = if inputs.is_empty() { inputs } else { format!(" of {inputs}") };
             let changes = if changing[id] && !node.columns.is_empty() { "; with retractions" } else { "" };
             let range = describe_range(&graph.scan_range(id));
+            let ttl = node.kind.ttl_ms().map_or_else(String::new, |ms| format!("; keeps a key for {ms} ms"));
             rows.push((
                 operator_name(&node.kind).to_owned(),
-                format!("#{id}{inputs}: {}{range}{changes}", describe(graph, node)),
+                format!("#{id}{inputs}: {}{range}{ttl}{changes}", describe(graph, node)),
             ));
         }
     }

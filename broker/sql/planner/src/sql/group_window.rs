@@ -55,6 +55,7 @@ fn to_window_clause(call: &Function) -> Result<WindowClause, Error> {
     Ok(WindowClause {
         shape,
         named_shapes: None,
+        has_plain_arguments: false,
         descriptor,
         qualifier,
         partition_by: Vec::new(),

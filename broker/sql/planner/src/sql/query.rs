@@ -215,6 +215,8 @@ pub struct WindowClause {
     pub shape: Window,
     /// Takes the place of `shape` if a window function has named arguments.
     pub named_shapes: Option<Box<NamedShapes>>,
+    /// A window function has RisingWave's form: it lacks `TABLE` or `DESCRIPTOR`, or has `INTERVAL '10 minutes'`.
+    pub has_plain_arguments: bool,
     /// The event-time column that Flink's `DESCRIPTOR(column)` names.
     pub descriptor: Option<Identifier>,
     /// The table that qualifies that column, as in `GROUP BY SESSION(b.t, ...)`.

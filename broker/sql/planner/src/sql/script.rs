@@ -368,6 +368,10 @@ fn explain(cursor: &mut Cursor<'_>, script: &Arc<str>, lines: &LineIndex) -> Res
 }
 
 fn drop_statement(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
+    // A temporary view is stored like any other.
+    if cursor.peek_keywords(&["TEMPORARY", "VIEW"]) {
+        cursor.next();
+    }
     let kind = match cursor.expect_one_of(&["STREAM", "TABLE", "VIEW", "MATERIALIZED", "PIPELINE", "SAVEPOINT"])? {
         "STREAM" => ObjectKind::Stream,
         "TABLE" => ObjectKind::Table,

@@ -54,10 +54,24 @@ fn duration(cursor: &mut Cursor<'_>) -> Result<Duration, Error> {
     cursor.consume(&["INTERVAL"]);
     let at = cursor.location();
     let text = cursor.expect_scalar("a duration, like 1 MINUTE")?;
-    let unit = cursor.expect_one_of(&UNITS)?;
+    duration_of(&text, cursor.expect_one_of(&UNITS)?, at)
+}
+
+/// Parses `INTERVAL '10 minutes'`, if that is next.
+fn quoted_duration(cursor: &mut Cursor<'_>) -> Option<Result<Duration, Error>> {
+    let Token::SingleQuotedString(text) = cursor.peek_at(1).clone() else { return None };
+    let (count, unit) = text.trim().split_once(' ').filter(|_| cursor.peek_keywords(&["INTERVAL"]))?;
+    let unit = UNITS.into_iter().find(|it| it.eq_ignore_ascii_case(unit.trim()))?;
+    cursor.next();
+    let at = cursor.location();
+    cursor.next();
+    Some(duration_of(count, unit, at))
+}
+
+fn duration_of(text: &str, unit: &'static str, at: Location) -> Result<Duration, Error> {
     let count: Option<i64> = text.trim().parse().ok();
     let ms = match unit_ms(unit) {
-        Some(ms_per_unit) => decimal_ms(&text, ms_per_unit).filter(|ms| *ms > 0),
+        Some(ms_per_unit) => decimal_ms(text, ms_per_unit).filter(|ms| *ms > 0),
         None => count.filter(|count| *count > 0).map(|_| 0),
     };
     let ms = ms.ok_or_else(|| {
@@ -106,6 +120,7 @@ pub(super) fn clause(cursor: &mut Cursor<'_>) -> Result<WindowClause, Error> {
     Ok(WindowClause {
         shape,
         named_shapes: None,
+        has_plain_arguments: false,
         descriptor: None,
         qualifier: None,
         partition_by: Vec::new(),
@@ -181,6 +196,7 @@ pub(super) fn table_function(parser: &mut QueryParser, cursor: &mut Cursor<'_>) 
     let kind = cursor.expect_one_of(&TABLE_FUNCTIONS)?;
     cursor.expect_token(&Token::LParen)?;
     let mut fixed_names = vec![(argument_name(cursor)?, "DATA")];
+    let mut has_plain_arguments = *cursor.peek() != Token::LParen && !cursor.consume(&["TABLE"]);
     let input = table_argument(parser, cursor)?;
     let mut partition_by = Vec::new();
     if cursor.consume(&["PARTITION", "BY"]) {
@@ -195,10 +211,16 @@ pub(super) fn table_function(parser: &mut QueryParser, cursor: &mut Cursor<'_>) 
     }
     cursor.expect_token(&Token::Comma)?;
     fixed_names.push((argument_name(cursor)?, "TIMECOL"));
-    cursor.expect_word("DESCRIPTOR")?;
-    cursor.expect_token(&Token::LParen)?;
+    let is_plain = *cursor.peek_at(1) == Token::Comma;
+    if !is_plain {
+        cursor.expect_word("DESCRIPTOR")?;
+        cursor.expect_token(&Token::LParen)?;
+    }
     let descriptor = cursor.expect_identifier("the column of the event time")?;
-    cursor.expect_token(&Token::RParen)?;
+    if !is_plain {
+        cursor.expect_token(&Token::RParen)?;
+    }
+    has_plain_arguments |= is_plain;
     let (mut durations, mut names, mut zone) = (Vec::new(), Vec::new(), None);
     while cursor.consume_token(&Token::Comma) {
         let argument = argument_name(cursor)?;
@@ -209,7 +231,9 @@ pub(super) fn table_function(parser: &mut QueryParser, cursor: &mut Cursor<'_>) 
                 fixed_names.push((argument, "TIME_ZONE"));
             }
             _ => {
-                durations.push(duration(cursor)?);
+                let quoted = quoted_duration(cursor);
+                has_plain_arguments |= quoted.is_some();
+                durations.push(quoted.unwrap_or_else(|| duration(cursor))?);
                 names.push(argument);
             }
         }
@@ -234,6 +258,7 @@ pub(super) fn table_function(parser: &mut QueryParser, cursor: &mut Cursor<'_>) 
     let window = WindowClause {
         shape,
         named_shapes,
+        has_plain_arguments,
         descriptor,
         qualifier,
         partition_by,
@@ -311,11 +336,8 @@ fn function_shape(
     })
 }
 
-/// Parses the input of a window function: `TABLE name`, or a query in parentheses.
+/// Parses the input of a window function: a name, or a query in parentheses.
 fn table_argument(parser: &mut QueryParser, cursor: &mut Cursor<'_>) -> Result<TableReference, Error> {
-    if *cursor.peek() != Token::LParen {
-        cursor.expect_word("TABLE")?;
-    }
     let at = cursor.location();
     let kind = match cursor.peek() {
         Token::LParen => TableKind::Subquery(parser.subquery(cursor)?),

@@ -93,6 +93,19 @@ impl Statement {
         syntax + size_of_val(columns) + names + 3 * size_of_val(self.parameters())
     }
 
+    /// Whether it is a change that deletes only derived rows, and that a `DROP` or `CREATE` can reverse.
+    pub fn is_reversible(&self) -> bool {
+        match &self.parsed[0].kind {
+            StatementKind::Define(define) => !define.or_replace,
+            StatementKind::CreateAs(create) => !create.or_replace || create.is_view || create.is_materialized_view,
+            StatementKind::CreateIndex { .. } | StatementKind::CreateType { .. } => true,
+            StatementKind::Drop { kind: ObjectKind::View | ObjectKind::MaterializedView, delete_topic, .. } => {
+                !delete_topic
+            }
+            _ => false,
+        }
+    }
+
     /// PostgreSQL's command tag, without a count of rows.
     pub fn tag(&self) -> &'static str {
         use StatementKind as Is;

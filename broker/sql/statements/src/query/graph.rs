@@ -47,10 +47,12 @@ pub(super) async fn open(
     cursors: &mut Cursors<'_>,
     mut graph: Graph,
     is_bounded: bool,
+    emits_every_update: bool,
 ) -> Result<(Vec<Input>, Box<GraphStages>), ScriptError> {
     let pipelines = cx.pipelines;
     leat_planner::optimize::add_join_filters(&mut graph);
     let buffers = limit_buffers(cx, &mut graph);
+    graph.limits.applies_each_partial = emits_every_update && !graph.is_batch;
     let (server, graph) = (&pipelines.server, Arc::new(graph));
     let (mut inputs, mut scan_partitions) = (Vec::new(), Vec::new());
     let orders_by_size = graph.is_batch && graph.nodes.iter().all(allows_any_scan_order);
@@ -67,6 +69,7 @@ pub(super) async fn open(
             scan.priority = Priority::Table;
         }
         let mut partitions = Input::open_all(cx, cursors, source, scan, &graph.scan_range(node)).await?;
+        cursors.prune(inputs.len(), &graph.scan_pruning(node));
         if orders_by_size && scan.priority != Priority::Table {
             let records: u64 = cursors.all()[inputs.len()..].iter().map(|cursor| cursor.progress().1).sum();
             let priority = Priority::Sequential { rank: records.max(SMALL_SCAN_RECORDS) };
@@ -75,11 +78,9 @@ pub(super) async fn open(
         scan_partitions.push(i32::try_from(partitions.len()).unwrap_or(i32::MAX));
         inputs.extend(partitions);
     }
-    let config = server.config();
-    let flush_rows = config.leat_pipeline_flush_rows;
     let local = LocalConfig {
         scan_partitions,
-        flush_rows,
+        flush_rows: if emits_every_update { 1 } else { server.config().leat_pipeline_flush_rows },
         wall_ms: now_ms(),
         scalar_json: scalar_json(),
         schemas: pipelines.schemas.clone(),

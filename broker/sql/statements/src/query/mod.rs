@@ -52,10 +52,12 @@ pub(super) struct Options {
     /// The query reads only to the current ends of the logs.
     pub(super) until_end: bool,
     pub(super) reports_progress: bool,
+    pub(super) emits_every_update: bool,
 }
 
 impl Options {
-    pub(super) const UNTIL_END: Options = Options { until_end: true, reports_progress: false };
+    pub(super) const UNTIL_END: Options =
+        Options { until_end: true, reports_progress: false, emits_every_update: false };
 }
 
 /// Whether a query ends by itself, other than by `LIMIT`.
@@ -75,7 +77,7 @@ pub(super) fn is_continuous(action: &Action) -> bool {
 pub(super) async fn run(
     cx: Context<'_>,
     query: Action,
-    Options { until_end, reports_progress }: Options,
+    Options { until_end, reports_progress, emits_every_update }: Options,
 ) -> Result<(), ScriptError> {
     let Context { pipelines, account, out } = cx;
     let mut cursors = Cursors::new(pipelines, account.clone());
@@ -103,7 +105,7 @@ pub(super) async fn run(
     };
     let (limit, order) = (query.limit, query.client_order.clone());
     let delay_ms = watermark_delay_ms(pipelines, query.graph.sources());
-    let (mut inputs, mut stages) = graph::open(cx, &mut cursors, query.graph, is_bounded).await?;
+    let (mut inputs, mut stages) = graph::open(cx, &mut cursors, query.graph, is_bounded, emits_every_update).await?;
     if cursors.all().iter().any(Cursor::ends_at_open_transaction) {
         out.send(Event::Notice(OPEN_TRANSACTION_NOTICE)).await?;
     }

@@ -299,7 +299,7 @@ impl Aggregator {
     }
 
     /// Queues the entries of a group for deletion, which must be completed before a snapshot.
-    pub(super) fn discard(&mut self, aggregates: &Aggregates) {
+    pub(crate) fn discard(&mut self, aggregates: &Aggregates) {
         for (index, set) in self.calls.sets.iter().enumerate() {
             if set.calls.iter().any(|&call| aggregates.lens[call] > 0) {
                 self.sets.select(aggregates.id, index);
@@ -313,7 +313,7 @@ impl Aggregator {
     }
 
     /// Deletes some entries of discarded groups, and returns how many; `None` if none are left.
-    pub(super) fn delete_discarded(&mut self, state: &mut Store) -> Result<Option<usize>, StageError> {
+    pub(crate) fn delete_discarded(&mut self, state: &mut Store) -> Result<Option<usize>, StageError> {
         let Some((key, next)) = self.discarded.last_mut() else { return Ok(None) };
         let group = self.sets.table.group(key);
         let has_more = state.scan(group, next, PAGE_ENTRIES, &mut self.page)?;

@@ -48,7 +48,8 @@ impl FinalPhase {
         let sorts = plan.is_batch && has_groups;
         Ok(FinalPhase {
             runs: sorts.then(|| Runs::new(setup.table(7), pending::bytes_max(&setup.limits))),
-            applies_each_partial: setup.is_lowered && groups.windowing.emit == Emit::OnTime,
+            applies_each_partial: setup.is_lowered
+                && (groups.windowing.emit == Emit::OnTime || setup.limits.applies_each_partial),
             pending: Pending::default(),
             limits: setup.limits,
             groups,

@@ -59,12 +59,12 @@ pub(crate) struct Histories {
 }
 
 fn lookback(plan: &Over) -> Option<i64> {
-    let mut lookback = plan.lags.is_empty().then_some(0)?;
+    let mut lookback = if plan.lags.is_empty() { 0 } else { plan.ttl_ms? };
     for frame in &plan.frames {
         match frame.bound {
             FrameBound::Range(Some(ms)) => lookback = lookback.max(ms),
             FrameBound::Rows(Some(0)) => {}
-            FrameBound::Rows(_) | FrameBound::Range(None) => return None,
+            FrameBound::Rows(_) | FrameBound::Range(None) => lookback = lookback.max(plan.ttl_ms?),
         }
     }
     Some(lookback.saturating_mul(plan.units_per_ms()))
@@ -192,13 +192,22 @@ impl Histories {
     /// that was; `None` if there is no such history.
     pub(super) fn expire_next(&mut self, state: &mut Store, time: i64) -> Result<Option<usize>, StageError> {
         let Some(lookback) = self.lookback else { return Ok(None) };
+        for frame in &mut self.frames {
+            if let FrameState::Unbounded(aggregator, _) = &mut frame.state
+                && let Some(deleted) = aggregator.delete_discarded(state)?
+            {
+                return Ok(Some(deleted));
+            }
+        }
         let mut due = std::mem::take(&mut self.due);
         self.expiry.take_due(state, time, 1, &mut due)?;
         let Some((timer, _)) = due.get(0) else { return Ok(None) };
         let (_, key) = split_time(timer)?;
         self.load(state, key)?;
         let (expires_at, first) = (self.newest_time.saturating_add(lookback), self.first);
-        if expires_at < time || time == i64::MAX {
+        let is_expired = expires_at < time || time == i64::MAX;
+        let first = if is_expired && !self.keeps_rows { self.added } else { first };
+        if is_expired {
             self.first = self.added.min(first + DELETED_ROWS_MAX);
             let mut past = self.location.open(state);
             for number in first..self.first {
@@ -206,10 +215,15 @@ impl Histories {
                 self.frames.iter().try_for_each(|frame| frame.forget(&mut past, number))?;
             }
         }
-        if self.first < self.added {
+        if !is_expired || self.first < self.added {
             self.expiry.set(state, expires_at, key, &[])?;
             self.unload(state)?;
         } else {
+            for frame in &mut self.frames {
+                if let FrameState::Unbounded(aggregator, aggregates) = &mut frame.state {
+                    aggregator.discard(aggregates);
+                }
+            }
             self.is_loaded = false;
             state.delete(self.table.group(key), &[])?;
         }

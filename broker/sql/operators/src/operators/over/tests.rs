@@ -52,6 +52,7 @@ fn random_plan(random: &mut Random) -> Over {
         frames: Vec::new(),
         lags: Vec::new(),
         session_gap_ms: None,
+        ttl_ms: None,
     };
     if random.one_in(4) {
         plan.keys.clear();
@@ -131,6 +132,7 @@ fn one_frame(bound: FrameBound) -> Driver {
         frames,
         lags: Vec::new(),
         session_gap_ms: None,
+        ttl_ms: None,
     })
 }
 

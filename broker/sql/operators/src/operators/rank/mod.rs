@@ -11,6 +11,7 @@
 mod arrival;
 mod changes;
 mod deltas;
+mod expiry;
 pub(super) mod migration;
 mod order;
 mod ranking;
@@ -28,13 +29,17 @@ use super::Built;
 use crate::operator::Setup;
 
 pub(super) fn build(plan: &Rank, setup: &Setup) -> Built {
-    match plan.mode {
-        _ if plan.limit == 0 => Ok(arrival::build(plan, setup)),
-        RankMode::Changes => Ok(changes::build(plan, setup)),
-        _ if is_changing(setup) => Err(PlanError::Invalid("an append-only rank has a changing input")),
-        RankMode::AtWatermark { time } => Ok(window::build(plan, time, setup)),
-        RankMode::OnArrival => Ok(arrival::build(plan, setup)),
-    }
+    let rank = match plan.mode {
+        _ if plan.limit == 0 => return Ok(arrival::build(plan, setup)),
+        RankMode::Changes => changes::build(plan, setup),
+        _ if is_changing(setup) => return Err(PlanError::Invalid("an append-only rank has a changing input")),
+        RankMode::AtWatermark { time } => return Ok(window::build(plan, time, setup)),
+        RankMode::OnArrival => arrival::build(plan, setup),
+    };
+    Ok(match plan.ttl_ms {
+        Some(ttl_ms) => expiry::build(rank, plan, ttl_ms, setup),
+        None => rank,
+    })
 }
 
 fn is_changing(setup: &Setup) -> bool {

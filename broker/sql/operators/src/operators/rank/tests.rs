@@ -15,7 +15,7 @@ const FUNCTIONS: [RankFunction; 3] = [RankFunction::RowNumber, RankFunction::Ran
 
 fn plan(function: RankFunction, limit: u64, has_rank_column: bool, mode: RankMode) -> Rank {
     let order = vec![SortKey { column: 1, is_descending: false, nulls_first: false }];
-    Rank { partition: vec![0], order, ties: Ties::First, function, limit, has_rank_column, mode }
+    Rank { partition: vec![0], order, ties: Ties::First, function, limit, has_rank_column, mode, ttl_ms: None }
 }
 
 fn random_plan(random: &mut Random, mode: RankMode) -> Rank {

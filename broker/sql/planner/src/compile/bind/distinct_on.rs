@@ -67,6 +67,7 @@ impl Binder<'_> {
             }
         }
         let (mut relation, _) = self.add_rank(input, rank, Vec::new())?;
+        self.expire_keys(relation.node, query, cx)?;
         let is_rekeyed = !query.partition_by.is_empty();
         let keys = if is_rekeyed { fields.key.clone() } else { keys };
         relation.record = Record { is_key_unique: !is_rekeyed, ..Record::keyed_by(keys.clone()) };

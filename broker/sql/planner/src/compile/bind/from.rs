@@ -75,7 +75,7 @@ impl<'a> Binder<'a> {
             self.fallback_names.extend(relation.scope.fallback_names());
             check_where_case(query, &relation.scope, cx)?;
         }
-        self.unused_state_ttls(&inputs.state_ttls)?;
+        self.add_input_ttls(query, &relation, inputs.state_ttls)?;
         Ok((relation, inputs.conjuncts))
     }
 

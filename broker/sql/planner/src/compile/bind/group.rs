@@ -221,9 +221,11 @@ impl Binder<'_> {
             has_changing_input: is_changing,
             keeps_empty_groups: keeps_empty_groups || has_one_row,
             emits_empty_result: has_one_row,
+            ttl_ms: None,
             is_batch: self.is_batch,
             phase: Phase::Complete,
         };
+        let first_node = self.graph.nodes.len();
         let mut groups = match &sets {
             Some(sets) if time.is_none() && sets.empty_count() > 0 => {
                 self.aggregate_with_totals(input, aggregate, &keys, sets)?
@@ -235,6 +237,7 @@ impl Binder<'_> {
                 self.add_aggregate(input, aggregate, &keys, grouped_window.filter(|_| time.is_none()))?
             }
         };
+        self.expire_keys(first_node, query, cx)?;
         let mut fields = ResultFields::of(key, value, columns);
         match (time, groups.time.windows.first().copied()) {
             (None, Some(window)) => fields = with_window_last(&fields, window, &groups.time),
@@ -335,6 +338,7 @@ impl Binder<'_> {
             has_changing_input: is_changing,
             keeps_empty_groups: false,
             emits_empty_result: false,
+            ttl_ms: None,
             is_batch: self.is_batch,
             phase: Phase::Complete,
         };
@@ -342,7 +346,12 @@ impl Binder<'_> {
         Ok(Relation { record: Record::default(), lenient_from: None, ..groups })
     }
 
-    pub(super) fn select_distinct(&mut self, query: &Query, mut selection: Selection) -> Result<Selection, Error> {
+    pub(super) fn select_distinct(
+        &mut self,
+        query: &Query,
+        mut selection: Selection,
+        cx: Context<'_>,
+    ) -> Result<Selection, Error> {
         let selected = selection.fields.selected();
         for (key, order) in selection.order_by.iter_mut().zip(&query.order_by) {
             let position =
@@ -352,7 +361,9 @@ impl Binder<'_> {
                 Error::of(SqlState::INVALID_COLUMN_REFERENCE, at, "with DISTINCT, ORDER BY must name a selected column")
             })?;
         }
+        let first_node = self.graph.nodes.len();
         let mut relation = self.distinct(selection.relation, &selected)?;
+        self.expire_keys(first_node, query, cx)?;
         self.trace(&mut relation);
         for key in &mut selection.order_by {
             let field = super::order::sort_field(self.field(&relation, key.column), &relation.scope);

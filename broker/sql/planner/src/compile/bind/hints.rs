@@ -4,12 +4,11 @@
 use super::Binder;
 use crate::compile::catalog::Definition;
 use crate::compile::context::CompileContext;
-use crate::compile::session::{STATE_TTL_SETTING, Session};
+use crate::compile::session::Session;
 use crate::compile::source::{Options, flink_scan_range, parse_duration, timestamp_format, unused_options_notice};
 use crate::notice::{Code, Notice};
 use crate::sql::{Error, Hint, HintKind, Setting};
 use leat_plan::StartPosition;
-use leat_plan::graph::{NodeKind, RankMode};
 
 /// Hints that only choose how Flink executes a join.
 const EXECUTION_HINTS: [&str; 5] = ["BROADCAST", "SHUFFLE_HASH", "SHUFFLE_MERGE", "NEST_LOOP", "MULTI_JOIN"];
@@ -145,56 +144,9 @@ impl Binder<'_> {
         self.notice(unused_options_notice(&Options(std::slice::from_ref(setting))).ok_or_else(error)?);
         Ok(())
     }
-
-    /// Reports the arguments of `STATE_TTL` that no join has taken.
-    pub(super) fn unused_state_ttls(&mut self, hints: &[Setting]) -> Result<(), Error> {
-        for hint in hints {
-            let problem = format!("STATE_TTL names '{}', which is no input of a regular join", hint.name);
-            if !self.session.corrections().accepts_flink_hints {
-                return Err(
-                    Error::at(hint.at, problem).expected("the name or alias of such an input; no other state expires")
-                );
-            }
-            self.notice(Notice::warning(
-                Code::NoEffect,
-                format!("{problem}, so it expires nothing. A window limits the state of groups."),
-            ));
-        }
-        Ok(())
-    }
-
-    /// How long a regular join keeps the rows of an input: as its hint says, or else the session.
-    pub(super) fn state_ttl_ms(&self, hint: Option<&Setting>) -> Result<Option<i64>, Error> {
-        let ttl_ms = match (hint, self.session.get(STATE_TTL_SETTING)) {
-            (Some(hint), _) => duration(hint)?,
-            (None, Some(text)) => parse_duration(text, super::STATEMENT)?,
-            (None, None) => None,
-        };
-        // As in Flink, 0 keeps rows forever.
-        Ok(ttl_ms.filter(|ttl_ms| *ttl_ms > 0 && !self.is_materialized_view))
-    }
-
-    /// Tells the user if the session's expiry does not apply to all state, as it does in Flink.
-    pub(super) fn note_unexpired_state(&mut self) {
-        let never_expires = |kind: &NodeKind| match kind {
-            NodeKind::Aggregate(aggregate) => aggregate.window.is_none(),
-            NodeKind::Rank(rank) => !matches!(rank.mode, RankMode::AtWatermark { .. }),
-            NodeKind::MatchRecognize(plan) => plan.within_ms.is_none(),
-            NodeKind::Over(_) | NodeKind::Analytic(_) | NodeKind::Normalize(_) => true,
-            _ => false,
-        };
-        if matches!(self.state_ttl_ms(None), Ok(Some(_)))
-            && self.graph.nodes.iter().any(|node| never_expires(&node.kind))
-        {
-            self.notice(Notice::new(
-                Code::StateGrowth,
-                format!("'{STATE_TTL_SETTING}' expires only the rows of joins; other state is kept."),
-            ));
-        }
-    }
 }
 
-fn duration(setting: &Setting) -> Result<Option<i64>, Error> {
+pub(super) fn duration(setting: &Setting) -> Result<Option<i64>, Error> {
     parse_duration(&setting.value, setting.value_location)
 }
 

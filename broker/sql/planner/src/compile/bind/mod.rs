@@ -44,6 +44,7 @@ mod sessions;
 mod set;
 mod set_functions;
 mod sink;
+mod state_ttl;
 mod subquery;
 mod system;
 mod temporal_filter;
@@ -114,6 +115,7 @@ struct Binder<'a> {
     is_flat: bool,
     /// The `Rank` nodes that still lack a limit.
     unlimited_ranks: Vec<(NodeId, Location)>,
+    input_ttls: Vec<state_ttl::InputTtl>,
     windowed_aggregate_count: usize,
     /// A scalar subquery can have several rows.
     checks_row_counts: bool,
@@ -206,6 +208,7 @@ impl<'a> Binder<'a> {
             keeps_event_time: false,
             is_flat: true,
             unlimited_ranks: Vec::new(),
+            input_ttls: Vec::new(),
             windowed_aggregate_count: 0,
             checks_row_counts: false,
             attempts: Attempts::default(),
@@ -308,6 +311,7 @@ impl<'a> Binder<'a> {
                 "a condition like rank <= 10 in QUALIFY or an enclosing WHERE, or CREATE MATERIALIZED VIEW",
             ));
         }
+        self.finish_state_ttl(is_bounded)?;
         self.keep_rows_without_event_time();
         self.set_scan_ranges(is_bounded)?;
         if self.is_batch {
@@ -316,7 +320,6 @@ impl<'a> Binder<'a> {
         if self.has_batch_results() {
             self.remove_watermarks();
         } else {
-            self.note_unexpired_state();
             self.note_unbounded_patterns();
         }
         if is_bounded {

@@ -225,6 +225,7 @@ impl Binder<'_> {
             frames: Vec::new(),
             lags: Vec::new(),
             session_gap_ms: None,
+            ttl_ms: None,
         };
         let columns = self.columns(relation.node).to_vec();
         let node = self.add(NodeKind::Over(Box::new(over)), vec![relation.node], columns)?;

@@ -64,6 +64,7 @@ impl Binder<'_> {
                 _ => framed.push(call),
             }
         }
+        let first_node = self.graph.nodes.len();
         let specs: Vec<WindowSpec> = framed.iter().map(|call| spec_of(query, call, cx)).collect::<Result<_, _>>()?;
         if self.is_materialized_view {
             let (totals, ordered): (Vec<_>, Vec<_>) =
@@ -80,6 +81,7 @@ impl Binder<'_> {
                 input = self.rank(input, call, function, &spec, cx)?;
             }
         }
+        self.expire_keys(first_node, query, cx)?;
         Ok(input)
     }
 
@@ -150,6 +152,7 @@ impl Binder<'_> {
             frames: plan.frames,
             lags: plan.lags,
             session_gap_ms: None,
+            ttl_ms: None,
         };
         let node = self.add(NodeKind::Over(Box::new(over)), vec![input.node], columns)?;
         let mut relation = input.ordered_by_time(node, time);

@@ -63,6 +63,7 @@ impl Binder<'_> {
             has_changing_input: is_updating,
             keeps_empty_groups: false,
             emits_empty_result: false,
+            ttl_ms: None,
             is_batch: false,
             phase: Phase::Complete,
         };

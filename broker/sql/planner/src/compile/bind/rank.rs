@@ -221,6 +221,7 @@ pub(super) fn unlimited_rank(partition: Vec<usize>, order: Vec<SortKey>, functio
         function,
         limit: u64::MAX,
         has_rank_column: true,
+        ttl_ms: None,
         mode: RankMode::Changes,
     }
 }

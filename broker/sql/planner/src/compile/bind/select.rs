@@ -142,7 +142,7 @@ impl Binder<'_> {
         self.qualify(query, &mut selection)?;
         self.sort(query, &mut selection)?;
         if query.select.distinct == Some(ast::Distinct::Distinct) {
-            selection = self.select_distinct(query, selection)?;
+            selection = self.select_distinct(query, selection, cx)?;
         } else if query.order_by.is_empty() && query.joins().is_empty() {
             // As in PostgreSQL and DuckDB, a plain query keeps the order of its subquery.
             selection.order_by.clone_from(&selection.relation.order);

@@ -68,8 +68,16 @@ impl Binder<'_> {
         let keys = self.append(input, &keys)?;
         // As in an aggregation, a row is late only if a session of its own would have ended.
         let (grace_ms, session_gap_ms) = (gap_ms, Some(gap_ms));
-        let over =
-            Over { keys, time, micros_time: None, grace_ms, frames: Vec::new(), lags: Vec::new(), session_gap_ms };
+        let over = Over {
+            keys,
+            time,
+            micros_time: None,
+            grace_ms,
+            frames: Vec::new(),
+            lags: Vec::new(),
+            session_gap_ms,
+            ttl_ms: None,
+        };
         Ok(NodeKind::Over(Box::new(over)))
     }
 }

@@ -88,6 +88,7 @@ fn select_input(chain: &mut Chain, input: &Input, aggregate: &leat_plan::Aggrega
         has_changing_input: false,
         keeps_empty_groups: false,
         emits_empty_result: false,
+        ttl_ms: None,
         is_batch: false,
         phase: Phase::Partial,
     }

@@ -227,13 +227,15 @@ pub(in crate::compile) fn align_compared<T: AsMut<[TypedExpr]>>(
 ) -> Result<T, Error> {
     let all = values.as_mut();
     all.iter_mut().filter(|it| it.data_type == Type::Double).for_each(|it| *it = narrowed(it.clone(), resolver));
-    let is_time = |it: &TypedExpr| match &it.expr {
-        Expr::Literal(Value::String(text)) => text.get(..10).and_then(parse_date).is_some(),
-        _ => it.data_type == Type::Date || it.data_type.is_timestamp(),
+    let needs_zone = |it: &TypedExpr| match &it.expr {
+        Expr::Literal(Value::String(text)) if text.get(..10).and_then(parse_date).is_some() => {
+            let rules = resolver.rules();
+            (rules.has_postgres_times && rules.corrections.compares_rowtime_with_text) || !rules.zone.is_utc()
+        }
+        _ => (it.data_type == Type::Date || it.data_type.is_timestamp()) && !resolver.rules().zone.is_utc(),
     };
     // ROWTIME is a number that is compared as an instant.
-    let has_record_time =
-        !resolver.rules().zone.is_utc() && all.iter().any(|it| it.data_type == Type::BigInt) && all.iter().any(is_time);
+    let has_record_time = all.iter().any(|it| it.data_type == Type::BigInt) && all.iter().any(needs_zone);
     let types = all.iter().map(|value| dominant_type(value, resolver));
     let to = common_dominant(types.chain([has_record_time.then_some(PgType::TIMESTAMPTZ)]));
     let has_array = has_array(all);

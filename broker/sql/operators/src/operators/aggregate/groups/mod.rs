@@ -42,6 +42,8 @@ pub(super) struct Groups {
     emits_once: bool,
     /// Groups without a window wait in `closing` for the end of the input.
     emits_at_end: bool,
+    /// Otherwise they wait there for their expiry, which may have moved since.
+    ttl_ms: Option<i64>,
     results: Results,
     windows: Table,
     panes: Table,
@@ -80,7 +82,8 @@ impl Groups {
             keeps_empty_groups: plan.keeps_empty_groups,
             emits_empty_result: plan.emits_empty_result,
             emits_when_loaded: plan.emits_when_loaded(),
-            emits_once: plan.calls.is_empty() && !plan.has_changing_input && !setup.is_lowered,
+            emits_once: plan.calls.is_empty() && !plan.has_changing_input && !setup.is_lowered && plan.ttl_ms.is_none(),
+            ttl_ms: plan.ttl_ms,
             emits_at_end: plan.is_batch && (!plan.calls.is_empty() || plan.has_changing_input),
             results: Results::new(plan, setup),
             windows: setup.table(1),
@@ -163,6 +166,13 @@ impl Groups {
         }
         let is_kept = !is_empty || self.group.is_emitted;
         cx.counts.kept[0] = (cx.counts.kept[0] + u64::from(is_kept)).saturating_sub(u64::from(exists));
+        if let Some(ttl_ms) = self.ttl_ms {
+            // A key whose rows are far behind the watermark is not idle.
+            self.group.time = self.group.time.max(self.watermark);
+            if !exists {
+                self.closing.set(cx.state, (self.group.time.saturating_add(ttl_ms), 0), key, &[])?;
+            }
+        }
         if is_kept {
             self.store(cx.state, self.windows.group(key), &[])?;
         } else if exists {
@@ -237,7 +247,7 @@ impl Groups {
             if self.emits_when_loaded && cx.inputs[0].is_loaded {
                 self.emit_empty_result(cx)?;
             }
-            return Ok(self.watermark == i64::MAX && self.end_next(due, cx)?);
+            return if self.watermark == i64::MAX { self.end_next(due, cx) } else { self.expire_next(due, cx) };
         }
         let window = |&Deadline { bounds: (end, start), .. }: &Deadline| Span { start, end };
         let fired_until = self.windowing.fired_until(self.watermark);
@@ -258,6 +268,29 @@ impl Groups {
             GroupRow { key: &due.key, window, results: &due.payload, is_final: true }.emit(-1, &self.group, cx.out)?;
         } else {
             return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// Forgets the next group without a window that may have expired. Returns false if there is none.
+    fn expire_next(&mut self, due: &mut Deadline, cx: &mut Context<'_>) -> Result<bool, StageError> {
+        let Some(ttl_ms) = self.ttl_ms else { return Ok(false) };
+        if !self.closing.pop(cx.state, self.watermark.saturating_sub(1), due)? {
+            return Ok(false);
+        }
+        self.closing.prefetch(cx.state, self.windows);
+        let group = self.windows.group(&due.key);
+        if !self.load(cx.state, group, &[])? {
+            return Ok(true);
+        }
+        let expires_at = self.group.time.saturating_add(ttl_ms);
+        if expires_at >= self.watermark {
+            self.closing.set(cx.state, (expires_at, 0), &due.key, &[])?;
+        } else {
+            self.aggregator.discard(&self.group.aggregates);
+            cx.counts.kept[0] = cx.counts.kept[0].saturating_sub(1);
+            cx.counts.freed[0] += self.group.rows;
+            cx.state.delete(group, &[])?;
         }
         Ok(true)
     }

@@ -156,6 +156,7 @@ fn plan(calls: Vec<AggregateCall>, window: Option<AggregateWindow>) -> Aggregate
         has_changing_input,
         keeps_empty_groups: false,
         emits_empty_result: false,
+        ttl_ms: None,
         is_batch: false,
         phase,
     }

@@ -61,6 +61,7 @@ impl Binder<'_> {
             has_changing_input,
             keeps_empty_groups: false,
             emits_empty_result: false,
+            ttl_ms: None,
             is_batch: self.is_batch,
             phase: Phase::Complete,
         };

@@ -218,10 +218,7 @@ impl Binder<'_> {
             self.load_whole(&join.sides[1]);
         }
         for (side, ttl_ms) in join.sides.iter_mut().zip(&mut expiry.0) {
-            let names_side = |hint: &Setting| {
-                let name = Identifier { text: hint.name.clone(), quoted: false, schema: None, at: hint.at };
-                side.scope.sides().is_empty() && side.scope.is_qualifier(&name)
-            };
+            let names_side = |hint: &Setting| super::state_ttl::names(hint, side);
             let hint = state_ttls.iter().position(names_side).map(|index| state_ttls.remove(index));
             *ttl_ms = self.state_ttl_ms(hint.as_ref())?.filter(|_| !self.is_constant(side));
             *side = self.normalize_for(side.clone(), cx.changes)?;

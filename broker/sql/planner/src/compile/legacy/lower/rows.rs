@@ -41,6 +41,7 @@ pub(super) fn table_aggregate(plan: &Plan, aggregate: &leat_plan::Aggregate) -> 
         has_changing_input: true,
         keeps_empty_groups: true,
         emits_empty_result: false,
+        ttl_ms: None,
         is_batch: false,
         phase: Phase::Partial,
     };
@@ -67,7 +68,16 @@ pub(super) fn over(plan: &Plan, over: &leat_plan::Over) -> Graph {
     columns.extend(types.chain(lags.iter().map(|_| Type::Null)).map(|data_type| ("result".to_owned(), data_type)));
     chain.row = (0..time).chain(first_result..columns.len()).map(Expr::Column).collect();
     chain.push(
-        NodeKind::Over(Box::new(Over { keys, time, micros_time: None, grace_ms, frames, lags, session_gap_ms: None })),
+        NodeKind::Over(Box::new(Over {
+            keys,
+            time,
+            micros_time: None,
+            grace_ms,
+            frames,
+            lags,
+            session_gap_ms: None,
+            ttl_ms: None,
+        })),
         columns,
     );
     chain.write_rows(plan, over.qualify.as_ref(), false)
