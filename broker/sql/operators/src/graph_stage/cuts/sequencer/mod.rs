@@ -139,12 +139,15 @@ impl Sequencer {
                 next_cut: 1,
             }
         };
+        let bytes_max = PARTITION_BYTES_MAX * u64::from(config.output_partitions.unsigned_abs());
+        // The larger a cut is, the more updates of a group it merges.
+        let has_groups = graph.nodes.iter().any(|node| matches!(node.kind, NodeKind::Aggregate(_)));
         Sequencer {
             stages: (source_count..graph.stages.len()).map(stage).collect(),
             open_cut: 1,
             open_steps: 0,
             steps_max: if config.writes_every_update() { 1 } else { STEPS_MAX },
-            bytes_max: PARTITION_BYTES_MAX * u64::from(config.output_partitions.unsigned_abs()),
+            bytes_max: if has_groups { u64::MAX } else { bytes_max },
             report_count: 0,
             applied: BTreeMap::new(),
             alignment: Alignment::new(source_count, graph.cut_scans()),
