@@ -522,7 +522,12 @@ async fn a_large_cut_of_a_view_is_one_change_of_each_key_of_the_next_despite_rep
     let is_last = |record: &&leat_client::ConsumerRecord| value(record).is_some_and(|row| row["low"] == 3);
     let records = read(&broker.bootstrap, "pairs", |all| all.iter().filter(is_last).count() >= KEYS as usize / 2).await;
     assert_eq!(records.iter().filter_map(value).find(|row| row["low"] != row["high"]), None);
-    assert_eq!(records.iter().filter_map(value).filter(|row| row["low"] == 2).count(), KEYS as usize / 2);
+    // A replacement deletes the rows, and may then write those of the same cut again.
+    let mut rows = std::collections::BTreeMap::new();
+    for (record, row) in records.iter().map(|it| (it, value(it))) {
+        let previous = rows.insert(record.key.clone(), row.clone()).flatten();
+        assert!(row.is_none() || previous != row, "{row:?} is written twice");
+    }
     broker.stop().await;
 }
 
@@ -617,4 +622,61 @@ async fn a_lookup_within_cuts_sees_its_table_and_can_be_migrated_while_that_chan
     fixture.produce(record("orders", 1)).await;
     expect_rows(&fixture.sql, counts, json!([[KEYS + 1, KEYS + 1]])).await;
     fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn plain_windows_send_a_watermark_once_for_each_partition_and_keep_their_results() {
+    const PARTITIONS: i32 = 12;
+    const ROUNDS: i32 = 4;
+    if skip_unless_leat("plain_windows_send_a_watermark_once_for_each_partition_and_keep_their_results") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&[]).await;
+    let source = format!(
+        "CREATE STREAM clicks (k INT, at BIGINT) WITH (kafka_topic='clicks', value_format='JSON', partitions={PARTITIONS},
+         timestamp='at', idle='never', future='never');"
+    );
+    // Each has the number of windows that a row is in.
+    let windows = [
+        ("finals", "TUMBLING (SIZE 10 SECONDS, GRACE PERIOD 1 SECOND)", "FINAL", 1),
+        ("hops", "HOPPING (SIZE 20 SECONDS, ADVANCE BY 10 SECONDS, GRACE PERIOD 1 SECOND)", "CHANGES", 2),
+        ("timely", "TUMBLING (SIZE 10 SECONDS, GRACE PERIOD 5 SECONDS)", "ON TIME", 1),
+        ("sessions", "SESSION (11 SECONDS, GRACE PERIOD 1 SECOND)", "CHANGES", 1),
+    ];
+    let create = |partitions: i32| {
+        String::from_iter(windows.map(|(name, window, emit, _)| {
+            format!(
+                "CREATE OR REPLACE TABLE {name} WITH (partitions={partitions}) AS
+                 SELECT k, COUNT(*) AS n FROM clicks WINDOW {window} GROUP BY k EMIT {emit};"
+            )
+        }))
+    };
+    let chained = "CREATE TABLE totals AS SELECT k, SUM(n) AS n FROM finals WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY k EMIT FINAL";
+    broker.sql.execute(&(source + &create(PARTITIONS) + chained)).await.expect("the pipelines");
+    let mut records = Vec::new();
+    for round in 0..ROUNDS {
+        let at = |partition: i32| 1_700_000_040_000 + i64::from(round * 10_000 + 2_000 + partition);
+        let click =
+            |it: i32| ProducerRecord::to("clicks").partition(it).value(json!({"k": it % 3, "at": at(it)}).to_string());
+        send_all(&broker.producer, Vec::from_iter((0..PARTITIONS).map(click))).await;
+        expect_rows(&broker.sql, "SELECT COALESCE(SUM(n), 0) FROM finals", json!([[round * PARTITIONS]])).await;
+        expect_rows(&broker.sql, "SELECT SUM(n) FROM sessions", json!([[(round + 1) * PARTITIONS]])).await;
+        records.push(record_count(&broker.bootstrap, "sessions-partials").await as i32);
+        match round {
+            // Broadcasts alone would be 12 * 12 records.
+            1 => assert!(records[1] - records[0] < PARTITIONS * PARTITIONS, "{records:?}"),
+            2 => {
+                broker.sql.execute(&create(PARTITIONS + 1)).await.expect("more partitions");
+                broker.kill();
+            }
+            _ => {}
+        }
+    }
+    broker.sql.execute("ADVANCE clicks TO TIMESTAMP '2023-11-20 00:00:00'").await.expect("a watermark");
+    for (name, overlap) in windows.map(|it| (it.0, it.3)).into_iter().chain([("totals", 1)]) {
+        let expected = (0..3).map(|k| [k, overlap * ROUNDS * PARTITIONS / 3]);
+        expect_rows(&broker.sql, &format!("SELECT k, SUM(n) FROM {name} GROUP BY k"), json!(Vec::from_iter(expected)))
+            .await;
+    }
+    broker.stop().await;
 }

@@ -98,7 +98,12 @@ async fn a_range_of_times_skips_the_rest_of_a_topic_and_of_a_view_but_finds_unor
         SELECT at, COUNT(*) AS n, MAX(REPEAT(CAST(second AS VARCHAR), 40)) AS padding FROM events GROUP BY at";
     sessions[0].execute(view).await.expect("a view");
     for (first, end) in [(0, EVENTS - 2_000), (EVENTS - 2_000, EVENTS)] {
-        send_events(&producer, first..end).await;
+        // The rows of one cut are in no order, so the view must not fall behind.
+        for last in (first + 1_000..=end).step_by(1_000) {
+            send_events(&producer, last - 1_000..last).await;
+            let newest = format!("SET 'wait' = '60 s'; SELECT n FROM seconds WHERE at = '{}'", text(last - 1));
+            sessions[0].execute(&newest).await.expect("a lookup");
+        }
         expect_rows(&sessions[1], "SELECT CAST(SUM(n) AS BIGINT) FROM seconds", json!([[end]])).await;
         for (low, high) in [(end - 900, EVENTS), (6_600, 6_700), (0, EVENTS), (EVENTS + 1, EVENTS + 2)] {
             let count = (0..end).filter_map(event_time).filter(|time| (low..=high).contains(time)).count();

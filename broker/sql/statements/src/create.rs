@@ -306,8 +306,9 @@ async fn check(
 pub(super) fn gets_cuts(server: &Server, plan: &PhysicalPlan) -> bool {
     let image = server.image();
     let count = |topic: &str| image.topic(topic).map(|topic| topic.partition_count());
-    let partitions = plan.output().partitions.max(count(&plan.output().topic)).or_else(|| count(&plan.source().topic));
-    let needs_cuts = |graph: &Graph| graph.needs_cuts() || graph.needs_sequencer_for_progress(partitions.unwrap_or(1));
+    let sources = count(&plan.source().topic).unwrap_or(1);
+    let outputs = plan.output().partitions.max(count(&plan.output().topic)).unwrap_or(sources);
+    let needs_cuts = |graph: &Graph| graph.needs_cuts() || graph.needs_sequencer_for_progress(sources, outputs);
     image.level() >= SQL_REVISION_LEVEL && plan.graph().is_some_and(|graph| needs_cuts(graph))
 }
 

@@ -51,7 +51,7 @@ pub use self::values::Values;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Emit, Output, Source};
+use crate::{Emit, Output, Placement, Source};
 
 /// The index of a node in [`Graph::nodes`].
 pub type NodeId = usize;
@@ -170,7 +170,7 @@ impl Graph {
 
     /// Whether each sender would broadcast its watermarks to so many partitions that a sequencer is cheaper. A source
     /// can simply send them less often if they only go on to the output.
-    pub fn needs_sequencer_for_progress(&self, output_partitions: i32) -> bool {
+    pub fn needs_sequencer_for_progress(&self, source_partitions: i32, output_partitions: i32) -> bool {
         let broadcasts = |(id, node): (NodeId, &Node)| {
             let follows_exchange =
                 |&input: &NodeId| !matches!(self.stages[self.nodes[input].stage], StageKind::Source(_));
@@ -179,7 +179,10 @@ impl Graph {
                 && self.needs_watermark(id)
                 && (self.is_watermark_awaited(id) || node.inputs.iter().any(follows_exchange))
         };
-        output_partitions > BROADCAST_TARGETS_MAX && !self.is_lowered && self.nodes.iter().enumerate().any(broadcasts)
+        // A lowered graph closes windows between the same rows as a linear plan, but several senders have no common order.
+        let is_plain_window = self.sink().is_some_and(|sink| sink.output.placement == Placement::GroupKey);
+        let may_reorder = !self.is_lowered || (is_plain_window && source_partitions > BROADCAST_TARGETS_MAX);
+        output_partitions > BROADCAST_TARGETS_MAX && may_reorder && self.nodes.iter().enumerate().any(broadcasts)
     }
 
     /// Whether the pipeline gives boundaries to the readers of its output, and can wait for those of its sources.
