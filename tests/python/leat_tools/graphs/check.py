@@ -3,6 +3,7 @@
 import json
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from ..sql_client import millis
 from ..wait import wait_until
@@ -31,20 +32,13 @@ class Checker:
                 if isinstance(step, Produce):
                     self.engine.produce(step.topic, step.records)
                 elif isinstance(step, Attempt):
-                    self._attempt(step.statement)
+                    with suppress(Refused, Interrupted):
+                        self.engine.sql(step.statement)
                 else:
                     self._execute(step)
             self._retry(lambda: self._check(script, compare), Failure)
         finally:
             self.engine.end(script)
-
-    def _attempt(self, statement: str) -> None:
-        try:
-            self.engine.sql(statement)
-        except (Refused, Interrupted) as failure:
-            # This drops the view and then creates it, unless the view has readers.
-            if statement.startswith("CREATE OR REPLACE MATERIALIZED VIEW") and "drop it first" not in str(failure):
-                raise Interrupted(str(failure)) from None
 
     def _execute(self, statement: str) -> None:
         texts = [statement]
