@@ -680,3 +680,48 @@ async fn plain_windows_send_a_watermark_once_for_each_partition_and_keep_their_r
     }
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plain_window_writes_the_same_records_with_and_without_a_sequencer() {
+    const KEYS: i64 = 100;
+    const START: i64 = 1_700_000_040_000;
+    const END: i64 = START + 100_000_000;
+    if skip_unless_leat("a_plain_window_writes_the_same_records_with_and_without_a_sequencer") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&[]).await;
+    for partitions in [4, 5] {
+        let name = |prefix: &str| format!("{prefix}{partitions}");
+        let (source, sessions, timely, maxima) = (name("clicks"), name("sessions"), name("timely"), name("maxima"));
+        let script = format!(
+            "CREATE STREAM {source} (k INT, at BIGINT) WITH (kafka_topic='{source}', value_format='JSON',
+                 partitions={partitions}, timestamp='at', idle='never', future='never');
+             CREATE TABLE {sessions} AS SELECT k, COUNT(*) AS n FROM {source}
+                 WINDOW SESSION (10 SECONDS, GRACE PERIOD 0 SECONDS) GROUP BY k EMIT FINAL;
+             CREATE TABLE {timely} AS SELECT k, COUNT(*) AS n FROM {source}
+                 WINDOW TUMBLING (SIZE 10 SECONDS, GRACE PERIOD 1 MINUTE) GROUP BY k EMIT ON TIME;
+             CREATE TABLE {maxima} AS SELECT k, MAX(at) AS n FROM {source}
+                 WINDOW TUMBLING (SIZE 10 SECONDS) GROUP BY k EMIT CHANGES;"
+        );
+        broker.sql.execute(&script).await.expect("the pipelines");
+        let click = |partition: i32, k: i64, at: i64| {
+            ProducerRecord::to(source.as_str()).partition(partition).value(json!({"k": k, "at": at}).to_string())
+        };
+        // The other partitions are far ahead, so the order of partition 0 decides.
+        for partition in 1..partitions {
+            send_all(&broker.producer, vec![click(partition, -1, END)]).await;
+            expect_rows(&broker.sql, &format!("SELECT n FROM {maxima}"), json!([[END]])).await;
+            read(&broker.bootstrap, &maxima, |all| all.len() >= partition as usize).await;
+        }
+        // Each key has a row, one that closes its window, and two more.
+        let rows = (0..KEYS).flat_map(|k| {
+            [(k, 1_000), (-2, 15_000), (k, 8_000), (k, 8_500)].map(|(key, at)| click(0, key, START + k * 100_000 + at))
+        });
+        send_all(&broker.producer, Vec::from_iter(rows.chain([click(0, -1, END)]))).await;
+        let sizes = format!("SELECT n, COUNT(*) FROM {sessions} WHERE k >= 0 GROUP BY n");
+        expect_rows(&broker.sql, &sizes, json!([[1, KEYS], [2, KEYS]])).await;
+        // A result on time for each row of key -2 and its final one, and for each other key three and a final one.
+        read(&broker.bootstrap, &timely, |all| all.len() as i64 >= KEYS * 6).await;
+    }
+    broker.stop().await;
+}

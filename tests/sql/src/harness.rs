@@ -331,7 +331,7 @@ impl Harness {
 fn as_stored(plan: PhysicalPlan, limits: Limits, allows_cuts: bool) -> Result<PhysicalPlan, String> {
     let Some(graph) = plan.graph() else { return Ok(plan) };
     // With any number of partitions, so that all cases cover the sequencer.
-    let has_cuts = allows_cuts && (graph.needs_cuts() || graph.needs_sequencer_for_progress(1, i32::MAX));
+    let has_cuts = allows_cuts && (graph.needs_cuts() || graph.needs_sequencer_for_progress(i32::MAX, i32::MAX));
     let graph = Graph { limits, has_cuts, ..Graph::clone(graph) };
     let stored =
         optimize::encode(&graph).and_then(|bytes| optimize::decode(&bytes)).map_err(|error| error.to_string())?;

@@ -189,6 +189,7 @@ pub(crate) struct Setup {
     pub(crate) reconciles_tables: bool,
     pub(crate) is_batch: bool,
     pub(crate) is_strict: bool,
+    /// The sink writes only the net changes of a cut.
     pub(crate) has_cuts: bool,
     /// See [`StageConfig::writes_every_update`](crate::StageConfig::writes_every_update).
     pub(crate) writes_every_update: bool,

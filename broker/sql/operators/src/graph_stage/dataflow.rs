@@ -100,7 +100,7 @@ impl StageConfig {
                 reconciles_tables: graph.reconciles_tables,
                 is_batch: graph.is_batch,
                 is_strict: graph.is_strict,
-                has_cuts: graph.has_cuts,
+                has_cuts: graph.has_cuts && !graph.is_lowered,
                 writes_every_update: config.writes_every_update(),
                 stops_at_rejection: graph.fails_on_rejection && graph.stages.len() == 1 && !changing[id],
                 partition: config.partition,

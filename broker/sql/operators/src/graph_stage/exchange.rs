@@ -92,6 +92,9 @@ pub(super) struct Sender {
     sends_watermark: bool,
     sends_loaded: bool,
     sent: Progress,
+    /// A lowered graph closes a window between two rows, but the sequencer passes progress on only after all rows of a cut.
+    /// So it also precedes each record of rows.
+    repeats_progress: bool,
 }
 
 impl Sender {
@@ -111,6 +114,7 @@ impl Sender {
             sends_watermark: config.graph.needs_watermark(exchange),
             sends_loaded: config.graph.needs_loaded(exchange),
             sent: Progress::START,
+            repeats_progress: config.graph.is_lowered && config.graph.has_cuts,
             route,
         })
     }
@@ -122,8 +126,16 @@ impl Sender {
             if record.capacity() > 2 * record.len() {
                 record.shrink_to_fit();
             }
-            out.push(emission(self.route.targets.start + index as i32, record));
+            let target = self.route.targets.start + index as i32;
+            if self.repeats_progress && self.sent != Progress::START {
+                out.push(emission(target, self.route.channel.encode(self.progress())));
+            }
+            out.push(emission(target, record));
         }
+    }
+
+    fn progress(&self) -> Body<'static> {
+        Body::Progress { senders: self.route.senders, progress: self.sent }
     }
 
     fn send_all(&mut self, out: &mut Vec<Emission>) {
@@ -159,9 +171,10 @@ impl Operator for Sender {
         let Progress { watermark, is_loaded } = Progress::min_of(cx.inputs);
         let watermark = if self.sends_watermark { watermark } else { MIN_TIMESTAMP };
         let progress = Progress { watermark, is_loaded: is_loaded && self.sends_loaded };
-        if std::mem::replace(&mut self.sent, progress) != progress {
+        if self.sent != progress {
             self.send_all(cx.emissions);
-            self.route.broadcast(Body::Progress { senders: self.route.senders, progress }, cx.emissions);
+            self.sent = progress;
+            self.route.broadcast(self.progress(), cx.emissions);
         }
         Ok(Step::Done)
     }
