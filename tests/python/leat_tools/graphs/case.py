@@ -106,13 +106,18 @@ def render(case: Case, prefix: str, reference: Reference) -> GraphScript:
     return GraphScript(case.seed, prefix, steps, objects, outputs, sink, queries, relation.columns, relation.duck(), rows)
 
 
+def can_be_table(case: Case) -> bool:
+    """Whether `CREATE TABLE ... AS` has the same rows as a materialized view."""
+    has_rank = any(node.operator.name == "rank_and_total" for node in nodes(case.tree))
+    return all(it.is_table and it.is_standard for it in case.sources) and not has_rank
+
+
 def _view(rng: Random, name: str, relation: Relation, case: Case) -> tuple[Sink | None, list[str], list[str]]:
     """The sink, its statements, and the queries that must return the same rows."""
     partitions, batch = rng.randint(1, 4), f"SET 'execution.runtime-mode' = 'batch'; {relation.leat()};"
     if case.tree.operator == WINDOW_FRAMES:
         return None, [], [batch]
-    has_rank = any(node.operator.name == "rank_and_total" for node in nodes(case.tree))
-    if all(it.is_table and it.is_standard for it in case.sources) and not has_rank and rng.random() < 0.4:
+    if can_be_table(case) and rng.random() < 0.4:
         relation = replace(relation, creates="TABLE")
     # A table has its key columns first.
     stored = f"SELECT {listed(relation.columns) if relation.creates == 'TABLE' else '*'} FROM {name};"

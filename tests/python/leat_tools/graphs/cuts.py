@@ -2,6 +2,8 @@
 
 The events arrive in rounds of a few, each in a partition of its own, and a round starts once the view has the previous one.
 So the cuts of a case are its rounds, each with a subset of its events, and DuckDB computes the view for all of them.
+
+A replacement with more partitions starts a materialized view anew. So every second case ends in a table, which keeps its state.
 """
 
 import itertools
@@ -15,7 +17,7 @@ from . import case
 from .case import Case, GraphScript, Reference, Row, Sink
 from .check import row_of
 from .engines import Engine, Failure
-from .relation import Inapplicable, Relation, require
+from .relation import Inapplicable, Relation, listed, require
 from .script import Attempt, Produce, Step, create_topic, created_objects
 from .sources import Event, Record, Source
 from .tree import WINDOW_FRAMES, Builder, Node, Tree, source_name
@@ -87,7 +89,12 @@ def render(generated: Case, prefix: str, reference: Reference) -> CutScript:
     relation = Builder(prefix, generated.sources).build(_as_views(_as_one_pipeline(generated.tree), generated.sources))
     named = {source_name(prefix, index): source for index, source in enumerate(generated.sources)}
     sources = {name: source for name, source in named.items() if name in relation.duck_ctes}
-    partitions, query = rng.randint(1, 4), f"SELECT * FROM {name};"
+    is_table = generated.seed % 2 == 0
+    if is_table:
+        require(case.can_be_table(generated))
+        relation = replace(relation, creates="TABLE")
+    # A table has its key columns first.
+    partitions, query = rng.randint(1, 4), f"SELECT {listed(relation.columns) if is_table else '*'} FROM {name};"
     definitions = {**relation.statements, name: relation.create_as(name, partitions)}
     steps: list[Step] = [step for name, source in sources.items() for step in (*create_topic(name, source.partitions), source.declaration(name))]
     steps += [*definitions.values(), query]
@@ -103,14 +110,19 @@ def render(generated: Case, prefix: str, reference: Reference) -> CutScript:
         view, choice = rng.choice(views), rng.random()
         if choice < 0.15:
             steps += [Attempt(f"PAUSE {view};"), f"RESUME {view};"]
-        elif choice < 0.25:
+        elif choice < (0.4 if is_table else 0.25):
             before, count = definitions[view].split(") AS ", 1)[0].rsplit("=", 1)
             definitions[view] = definitions[view].replace(f"{before}={count}", f"{before}={int(count) + 1}", 1)
             steps.append(Attempt(definitions[view].replace("CREATE", "CREATE OR REPLACE", 1)))
         steps.append(query)
-    sink = Sink(name, "chained view" if len(views) > 1 else "view", partitions, relation.columns, is_upsert=True)
+    kind = "table" if is_table else "view"
+    sink = Sink(name, f"chained {kind}" if len(views) > 1 else kind, partitions, relation.columns, is_upsert=True)
     expected = _result(relation, sources, past, reference)
     return CutScript(generated.seed, prefix, steps, objects, views, sink, [query], relation.columns, relation.duck(), expected, results)
+
+
+def has_gained_partitions(engine: Engine, sink: Sink) -> bool:
+    return any(row["topic"] == sink.topic and row["partitions"] > sink.partitions for row in engine.sql("SHOW TOPICS;"))
 
 
 def check_records(engine: Engine, script: CutScript) -> None:

@@ -51,6 +51,11 @@ class GraphRun(driver.Run[Case, GraphScript]):
 class CutRun(driver.Run[Case, cuts.CutScript]):
     reference = DuckDb()
 
+    def __init__(self, args: argparse.Namespace) -> None:
+        super().__init__(args)
+        # The seeds whose output has gained partitions.
+        self.rescaled: set[int] = set()
+
     def generate(self, seed: int) -> tuple[Case, cuts.CutScript]:
         return cuts.generate(seed, self.reference.query, self.args.depth, self.args.operators)
 
@@ -61,12 +66,14 @@ class CutRun(driver.Run[Case, cuts.CutScript]):
         # Rescaling changes the partitions of keys.
         compare_results(engine, replace(script, sink=None))
         cuts.check_records(engine, script)
+        if script.sink and cuts.has_gained_partitions(engine, script.sink):
+            self.rescaled.add(script.seed)
 
     def smaller(self, generated: Case) -> Iterator[Case]:
         return smaller_cases(generated)
 
     def summarize(self, generated: Case, script: cuts.CutScript) -> tuple[int, set[str]]:
-        sink = script.sink.kind if script.sink else "none"
+        sink = (script.sink.kind if script.sink else "none") + (" with added partitions" if script.seed in self.rescaled else "")
         return len(script.expected), {node.operator.name for node in nodes(generated.tree)} | {f"sink: {sink}"}
 
 
