@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use leat_metadata::ApiError;
+use leat_metadata::{ApiError, pipeline_of_producer};
 use leat_protocol::ErrorCode;
 use leat_protocol::records::PIPELINE_IDS;
 use leat_protocol::records::{self, BatchHeader};
@@ -47,6 +47,11 @@ pub async fn handle_emit(server: &Server, emit: &Emit) -> Result<u64, ApiError> 
     let Some(partition) = server.partition_of(group.into()) else {
         return reject(ErrorCode::NOT_LEADER_OR_FOLLOWER, "the partition has no replica on this broker");
     };
+    // A sender that was suspended may not know that its table is replaced, and its rows deleted.
+    let has_ended = |pipeline| server.image().has_ended(pipeline, &partition.topic);
+    if partition.config().cleanup_policy.compact && pipeline_of_producer(header.producer_id).is_some_and(has_ended) {
+        return reject(ErrorCode::NOT_LEADER_OR_FOLLOWER, "its pipeline has ended");
+    }
     match deliver_local(server, &partition, BytesMut::from(&emit.batch[..]), header).await {
         AppendOutcome::Committed => Ok(0),
         AppendOutcome::ExpectsSequence(next) => Ok(u64::from(next) + 1),

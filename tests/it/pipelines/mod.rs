@@ -22,6 +22,7 @@ mod holds;
 mod idleness;
 mod inference;
 mod inserts;
+mod interrupted;
 #[cfg(debug_assertions)]
 mod isolation;
 mod joins;

@@ -52,10 +52,10 @@ impl<T> Plan<T> {
         self
     }
 
-    /// Drops the records if any entry has failed.
-    pub(crate) fn all_or_nothing(self) -> Self {
-        let has_failed = self.results.iter().any(Result::is_err);
-        self.validate_only(has_failed)
+    /// The records, or the index and error of the first entry that has failed.
+    pub(crate) fn into_records(self) -> std::result::Result<Vec<Record>, (usize, Error)> {
+        let failure = self.results.into_iter().enumerate().find_map(|(index, result)| Some((index, result.err()?)));
+        failure.map_or(Ok(self.records), Err)
     }
 
     pub(crate) fn with_tolerated_error(self, code: ErrorCode) -> Self {

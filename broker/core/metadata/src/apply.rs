@@ -184,6 +184,7 @@ impl Image {
             Some(Kind::ProducerIdsAllocated(record)) => self.allocate_producer_ids(record)?,
             Some(Kind::StatementStored(record)) => self.store_statement(record)?,
             Some(Kind::StatementResolved(record)) => self.resolve_statement(record)?,
+            Some(Kind::OutputCleaned(record)) => self.finish_cleanup(record),
             Some(Kind::StatementDropped(record)) => self.drop_statement(record),
             Some(Kind::PipelinePaused(record)) => self.pause_pipeline(record)?,
             Some(Kind::SavepointStarted(record)) => self.start_savepoint(record)?,
@@ -216,9 +217,20 @@ impl Image {
         Ok(outcome)
     }
 
-    /// Applies the records of one entry, each independently.
-    pub fn apply_batch(&mut self, batch: &Batch) -> Vec<Result<Outcome, RecordError>> {
-        batch.records.iter().map(|record| self.apply(record)).collect()
+    /// Applies the records of one entry.
+    pub fn apply_batch(&mut self, batch: &Batch) -> Outcomes {
+        self.reject_atomic(&batch.records).unwrap_or_else(|| batch.records.iter().map(|it| self.apply(it)).collect())
+    }
+
+    /// The outcomes of atomic records of which one cannot be applied. `None` if they are to be applied one by one.
+    pub fn reject_atomic(&mut self, records: &[Record]) -> Option<Outcomes> {
+        let mut trial = records.iter().any(|record| record.is_atomic).then(|| self.clone())?;
+        let rejection = records.iter().find_map(|record| trial.apply(record).err())?;
+        // A duplicate of the entry must not succeed later.
+        if let Some(id) = records.last().and_then(|record| record.proposal) {
+            let _ = self.admit_proposal(id);
+        }
+        Some(vec![Err(rejection); records.len()])
     }
 
     pub(super) fn create_topic(&mut self, record: &TopicCreated) -> Result<Outcome, RecordError> {
@@ -504,7 +516,7 @@ impl Image {
                 {
                     return Err(RecordError::UnknownTopic(deleted));
                 }
-                self.check_no_rows_move(&statement)?;
+                self.check_output_is_ready(&statement)?;
                 if statement.savepoint != 0 {
                     self.hand_over(record, &mut statement)?;
                     self.add_pending_restores(&statement)?;

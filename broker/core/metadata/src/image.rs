@@ -297,6 +297,12 @@ impl Image {
             .find(|statement| statement.topics.as_ref().is_some_and(|topics| topics.outputs().any(|id| id == topic)))
     }
 
+    /// Whether the pipeline with this number was dropped or replaced. It is found fastest if `topic` has its name.
+    pub fn has_ended(&self, pipeline: u64, topic: &str) -> bool {
+        let mut statements = self.statement(topic).into_iter().chain(self.statements());
+        pipeline < self.next_statement_number && statements.all(|statement| statement.number != pipeline)
+    }
+
     /// Whether both images have the same statements. Cheap if neither changed them.
     pub fn has_same_statements(&self, other: &Image) -> bool {
         self.statements.ptr_eq(&other.statements) || self.statements == other.statements

@@ -81,15 +81,16 @@ pub use duplicate::Proposer;
 pub use error::{ApiError, ErrorKind};
 pub use image::{Broker, Image};
 pub use level::{
-    CLOCK_LAG_LEVEL, INSERT_LEVEL, INTEGRITY_LEVEL, JOURNAL_LEVEL, LEAT_FEATURE_NAME, METADATA_READ_INDEX_LEVEL,
-    OWNERSHIP_LEVEL, QUALIFIED_NAMES_LEVEL, RESOLUTIONS_LEVEL, SERVING_LEVEL_MIN, SQL_REVISION_LEVEL, SUPPORTED_LEVELS,
+    ATOMIC_REPLACEMENT_LEVEL, CLOCK_LAG_LEVEL, INSERT_LEVEL, INTEGRITY_LEVEL, JOURNAL_LEVEL, LEAT_FEATURE_NAME,
+    METADATA_READ_INDEX_LEVEL, OWNERSHIP_LEVEL, QUALIFIED_NAMES_LEVEL, RESOLUTIONS_LEVEL, SERVING_LEVEL_MIN,
+    SQL_REVISION_LEVEL, SUPPORTED_LEVELS,
 };
 pub use level::{LevelError, Levels};
 pub use migration::OUTPUT_RESTORE;
 pub use operations::BrokerModes;
 pub use partition::{Partition, Reassignment, Recovery, Replica};
 pub use placer::Placer;
-pub use producer_ids::ProducerIds;
+pub use producer_ids::{GRAPH_IDS, ProducerIds, pipeline_of_producer};
 pub use record::{Batch, Connection, Connector, ConnectorChange, ConnectorState, Kind, Record, SealedOptions};
 pub use savepoint::{Savepoint, SavepointPart, StagePartition};
 pub use snapshot::Error;

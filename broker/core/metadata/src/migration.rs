@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use super::apply::RecordError;
+use super::apply::{Outcome, RecordError};
 use super::image::Image;
-use super::record::StatementStored;
+use super::record::{OutputCleaned, StatementStored};
 use super::savepoint::{MERGE_STAGE, Savepoint, StagePartition};
 use super::statement::Statement;
 
@@ -34,14 +34,24 @@ impl Image {
         }
     }
 
-    /// Rejects a new writer of a topic whose rows are moving, because its results would fence the move.
-    pub(super) fn check_no_rows_move(&self, new: &Statement) -> Result<(), RecordError> {
+    /// Whether a pipeline waits until the rows of its output have moved, or its stale rows are deleted.
+    pub fn awaits_output(&self, pipeline: &Statement) -> bool {
+        let savepoint = self.savepoint_by_number(pipeline.savepoint);
+        pipeline.cleanup.is_some()
+            || savepoint.is_some_and(|it| it.pending_restores.contains(&(pipeline.number, OUTPUT_RESTORE)))
+    }
+
+    pub(super) fn finish_cleanup(&mut self, record: &OutputCleaned) -> Outcome {
+        if let Some(pipeline) = self.statements.get_mut(&record.name).filter(|it| it.number == record.number) {
+            Arc::make_mut(pipeline).cleanup = None;
+        }
+        Outcome::Done
+    }
+
+    /// Rejects a new writer of a topic that a pipeline waits for, because its results would fence the coordinator.
+    pub(super) fn check_output_is_ready(&self, new: &Statement) -> Result<(), RecordError> {
         let output = |statement: &Statement| statement.topics.as_ref().map(|topics| topics.output);
-        let moves_rows = |statement: &Statement| {
-            let savepoint = self.savepoint_by_number(statement.savepoint);
-            savepoint.is_some_and(|it| it.pending_restores.contains(&(statement.number, OUTPUT_RESTORE)))
-        };
-        if self.statements().any(|other| output(other) == output(new) && moves_rows(other)) {
+        if self.statements().any(|other| output(other) == output(new) && self.awaits_output(other)) {
             return Err(RecordError::Invalid("the output is being migrated: try again afterwards"));
         }
         Ok(())

@@ -3,6 +3,8 @@
 
 use std::ops::Range;
 
+use leat_protocol::records::PIPELINE_IDS;
+
 use crate::record::{Kind, ProducerIdsAllocated, Record};
 
 /// Ids per block, as in Kafka.
@@ -49,5 +51,17 @@ mod tests {
             image.apply(&ProducerIds::skip_record(1, 0)).unwrap();
             assert_eq!(image.next_statement_number, next);
         }
+    }
+}
+
+/// The producer ids of graphs start here. Those of linear plans reach it after 2^39 statements.
+pub const GRAPH_IDS: i64 = PIPELINE_IDS + (1 << 61);
+
+/// The number of the pipeline that has a producer id; `None` for a client's.
+pub fn pipeline_of_producer(producer_id: i64) -> Option<u64> {
+    match producer_id {
+        GRAPH_IDS.. => Some((producer_id - GRAPH_IDS).cast_unsigned() >> 27),
+        PIPELINE_IDS..GRAPH_IDS => Some((producer_id - PIPELINE_IDS).cast_unsigned() >> 22),
+        _ => None,
     }
 }

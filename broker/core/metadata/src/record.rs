@@ -40,7 +40,8 @@ pub use self::schema::{
 };
 pub use self::security::{AccessControl, AccessControlChanged, SessionRevoked};
 pub use self::statement::{
-    PauseCause, PipelinePaused, PipelineTopics, ReasonCode, StatementDropped, StatementResolved, StatementStored,
+    OutputCleaned, OutputCleanup, PauseCause, PipelinePaused, PipelineTopics, ReasonCode, StatementDropped,
+    StatementResolved, StatementStored,
 };
 pub use self::store::{ChunksScrubbed, HistoryRestored, StoreClaimed};
 pub use self::topic::{
@@ -52,7 +53,7 @@ pub use self::user::{CredentialRemoved, CredentialSet, TokenRemoved, TokenSet};
 use super::snapshot::Error;
 
 /// The payload of one `metadata` entry: records that were proposed together. Each is applied or
-/// rejected independently.
+/// rejected independently, unless they are [atomic](Record::is_atomic).
 #[derive(Clone, PartialEq, Message)]
 pub struct Batch {
     /// In the order in which they apply.
@@ -66,7 +67,7 @@ pub struct Record {
     /// What changes; `None` is a kind that this release does not know.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52, 64, 65, 66, 68, 69, 80, 81, 84, 85, 86, 88, 90, 91, 92"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52, 64, 65, 66, 68, 69, 80, 81, 84, 85, 86, 88, 90, 91, 92, 93"
     )]
     pub kind: Option<Kind>,
     /// If set, the record is rejected unless the image matches it. Set from level 4 on.
@@ -75,6 +76,9 @@ pub struct Record {
     /// If set, the record is applied at most once. Set from level 5 on.
     #[prost(message, optional, tag = "101")]
     pub proposal: Option<ProposalId>,
+    /// Whether all records of its entry are rejected if one is. Set from level 6 on.
+    #[prost(bool, tag = "102")]
+    pub is_atomic: bool,
 }
 
 /// Identifies a record among all that brokers propose.
@@ -210,6 +214,9 @@ pub enum Kind {
     /// An existing statement gets a resolution.
     #[prost(message, tag = "39")]
     StatementResolved(StatementResolved),
+    /// The output of a pipeline has no stale rows any more.
+    #[prost(message, tag = "93")]
+    OutputCleaned(OutputCleaned),
     /// A user's credential is set.
     #[prost(message, tag = "42")]
     CredentialSet(CredentialSet),
@@ -308,7 +315,7 @@ impl From<Vec<Record>> for Batch {
 
 impl From<Kind> for Record {
     fn from(kind: Kind) -> Self {
-        Self { kind: Some(kind), precondition: None, proposal: None }
+        Self { kind: Some(kind), precondition: None, proposal: None, is_atomic: false }
     }
 }
 

@@ -5,7 +5,7 @@ use leat_config::Overrides;
 use leat_protocol::Uuid;
 
 use super::acl::Caller;
-use super::record::{PauseCause, PipelineTopics, StatementStored};
+use super::record::{OutputCleanup, PauseCause, PipelineTopics, StatementStored};
 
 /// A stored SQL statement that defines a stream, a table or a pipeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +46,8 @@ pub struct Statement {
     pub savepoint: u64,
     /// The numbers of the earlier pipelines whose state this one inherited through savepoints.
     pub lineage: Vec<u64>,
+    /// The rows that are still to be deleted from the output. Until then, none of its tasks starts.
+    pub cleanup: Option<OutputCleanup>,
     /// The number of rows after which a pipeline with EMIT CHANGES emits its changed results.
     pub flush_rows: u64,
     /// The creator. A pipeline runs with its creator's permissions; without a creator, it is
@@ -137,6 +139,7 @@ impl Statement {
             previous_generations: Vec::new(),
             savepoint: record.savepoint,
             lineage: record.lineage.clone(),
+            cleanup: record.cleanup.clone(),
             flush_rows: record.flush_rows,
             creator,
         })
@@ -174,6 +177,7 @@ impl Statement {
             previous_generations,
             savepoint: self.savepoint,
             lineage: self.lineage.clone(),
+            cleanup: self.cleanup.clone(),
             flush_rows: self.flush_rows,
             ..next
         })
@@ -196,6 +200,7 @@ impl Statement {
             keeps_state: false,
             savepoint: self.savepoint,
             lineage: self.lineage.clone(),
+            cleanup: self.cleanup.clone(),
             flush_rows: self.flush_rows,
             creator: self.creator.as_ref().map_or_else(String::new, |creator| creator.principal.clone()),
             creator_host: self.creator.as_ref().map_or_else(String::new, |creator| creator.host.to_string()),

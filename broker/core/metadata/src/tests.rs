@@ -137,6 +137,38 @@ fn a_rejected_record_changes_nothing() {
 }
 
 #[test]
+fn atomic_records_are_rejected_together_and_for_good() {
+    let atomic = |(sequence, record): (u64, Record)| Record {
+        proposal: Some(ProposalId { node_id: 1, process_id: 1, sequence }),
+        is_atomic: true,
+        ..record
+    };
+    let batch = Batch::from(Vec::from_iter((1..).zip([deleted(1), created("b", 3, 1)]).map(atomic)));
+    let mut image = applied(&[created("a", 1, 1), created("b", 2, 1)]);
+    assert_eq!(image.apply_batch(&batch), vec![Err(RecordError::TopicExists("b".into())); 2]);
+    image.apply(&deleted(2)).expect("a deletion");
+    assert_eq!(image.apply_batch(&batch), vec![Err(RecordError::Duplicate); 2]);
+    assert!(image.topic("a").is_some() && image.topic("b").is_none());
+}
+
+#[test]
+fn a_cleanup_outlasts_a_snapshot_and_the_replaced_pipeline_has_ended() {
+    let cleanup = Some(OutputCleanup { coordinator: 2, replaced: 1, writers: vec![1], ..Default::default() });
+    let named =
+        |text: &str| StatementStored { name: "t".into(), text: text.into(), replaces: true, ..Default::default() };
+    let image = applied(&[stored(named("old")), stored(StatementStored { cleanup: cleanup.clone(), ..named("new") })]);
+    let mut image = Image::from_snapshot(&image.to_snapshot()).expect("an image");
+    let number = image.statement("t").expect("a statement").number;
+    assert_eq!([number - 1, number, number + 1].map(|it| image.has_ended(it, "t")), [true, false, false]);
+    for (cleaned, remains) in [(number - 1, cleanup), (number, None)] {
+        image
+            .apply(&Kind::OutputCleaned(OutputCleaned { name: "t".into(), number: cleaned }).into())
+            .expect("a record");
+        assert_eq!(image.statement("t").expect("a statement").cleanup, remains);
+    }
+}
+
+#[test]
 fn producer_ids_never_overlap() {
     let mut image = Image::default();
     let record: Record = Kind::ProducerIdsAllocated(ProducerIdsAllocated { node_id: 0, count: 1000 }).into();

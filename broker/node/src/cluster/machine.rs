@@ -83,15 +83,8 @@ impl MetadataMachine {
     }
 
     fn apply_batch(&mut self, batch: &Bytes) -> Result<Outcomes, ApplyError> {
-        let mut outcomes = Vec::new();
         let changes = changes(batch)?;
-        // Reconciling walks a whole topic, so it runs once for consecutive moves.
-        for run in changes.chunk_by(|left, right| moved_topic(left).is_some() && moved_topic(right).is_some()) {
-            match run {
-                [change] if moved_topic(change).is_none() => outcomes.push(self.apply_record(change)),
-                moves => self.apply_moves(moves, &mut outcomes),
-            }
-        }
+        let outcomes = self.image.reject_atomic(&changes).unwrap_or_else(|| self.apply_records(&changes));
         self.check_level()?;
         if let Some(id) = changes.first().and_then(|it| it.proposal).filter(|id| id.node_id == self.server.node_id) {
             if outcomes.first() != Some(&Err(RecordError::Duplicate)) {
@@ -101,6 +94,18 @@ impl MetadataMachine {
             }
         }
         Ok(outcomes)
+    }
+
+    fn apply_records(&mut self, changes: &[Record]) -> Outcomes {
+        let mut outcomes = Vec::new();
+        // Reconciling walks a whole topic, so it runs once for consecutive moves.
+        for run in changes.chunk_by(|left, right| moved_topic(left).is_some() && moved_topic(right).is_some()) {
+            match run {
+                [change] if moved_topic(change).is_none() => outcomes.push(self.apply_record(change)),
+                moves => self.apply_moves(moves, &mut outcomes),
+            }
+        }
+        outcomes
     }
 
     fn apply_record(&mut self, change: &Record) -> Result<Outcome, RecordError> {

@@ -1,12 +1,18 @@
 //! Tracks the memory of a stage's state. The state is measured only when it may exceed its limit,
 //! because measuring visits every group.
 
+use leat_metadata::Image;
 use leat_node::server::Server;
 use leat_protocol::Uuid;
 
 /// The `max.message.bytes` of a topic.
 pub fn max_message_bytes(server: &Server, topic: Uuid) -> usize {
-    let configured = server.image().topic_by_id(topic).and_then(|it| it.configs.get("max.message.bytes")?.parse().ok());
+    max_message_bytes_in(server, &server.image(), topic)
+}
+
+/// The same in an image that is not committed yet.
+pub fn max_message_bytes_in(server: &Server, image: &Image, topic: Uuid) -> usize {
+    let configured = image.topic_by_id(topic).and_then(|it| it.configs.get("max.message.bytes")?.parse().ok());
     configured.unwrap_or_else(|| server.config().topic_defaults().max_message_bytes as usize)
 }
 

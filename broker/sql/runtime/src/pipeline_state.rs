@@ -36,6 +36,9 @@ impl PipelineState {
         if let Some(reason) = reports.stages_of(statement.number).iter().find_map(|it| it.status.stop_reason.clone()) {
             return PipelineState::Stopped(reason);
         }
+        if statement.cleanup.is_some() {
+            return PipelineState::Stalled("the rows of the replaced pipeline are being deleted".to_owned());
+        }
         let restored = image.savepoint_by_number(statement.savepoint).filter(|it| it.coordinator.is_some());
         if restored.is_some_and(|it| !it.pending_restores.is_empty())
             || image.stop_savepoint(statement.number).is_some()

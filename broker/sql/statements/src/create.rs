@@ -1,9 +1,10 @@
 //! `CREATE [OR REPLACE] ... AS SELECT` and `INSERT INTO ... SELECT`.
 
 use leat_admin::Caller;
+use leat_admin::topics::Transaction;
 use leat_config::topic::TopicConfig;
-use leat_metadata::record::StatementStored;
-use leat_metadata::{ErrorKind, Kind, RESOLUTIONS_LEVEL, SQL_REVISION_LEVEL};
+use leat_metadata::record::{OutputCleanup, StatementStored};
+use leat_metadata::{ATOMIC_REPLACEMENT_LEVEL, ErrorKind, RESOLUTIONS_LEVEL, SQL_REVISION_LEVEL};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::Graph;
@@ -12,12 +13,14 @@ use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, boundary};
 
+use super::cleanup::{self, Findings};
 use super::define::kind_name;
 use super::pipeline_topics::{self, TopicOptions};
-use super::stored::{StoredStatement, commit};
+use super::restart::{self, Replaced, Rows};
+use super::stored::StoredStatement;
 use super::{
-    Event, EventSender, Failure, ScriptError, boxed, control, drop, migration, placement, progress, readers, replace,
-    restart, savepoint,
+    Event, EventSender, Failure, ScriptError, boxed, control, migration, ownership, placement, progress, readers,
+    replace, savepoint, topic_rows, topics,
 };
 
 /// A compiled `CREATE ... AS SELECT`.
@@ -85,22 +88,88 @@ impl NewPipeline {
         })
     }
 
-    /// Creates the topics and stores the statement. Returns a notice if a table's topic has rows.
-    pub(super) async fn start(&self, pipelines: &Pipelines, caller: &Caller) -> Result<Option<Notice>, Failure> {
-        let server = &pipelines.server;
-        let notice = placement::prepare_topic(pipelines, &self.create_as).await?;
-        let CreateAs { plan, definition, upstream_join, .. } = &self.create_as;
-        let inherited_retention_ms = || inherited_retention_ms(server, &self.create_as.first_plan().source().topic);
-        let retention_ms = definition.retention_ms.or_else(inherited_retention_ms);
-        let options =
-            TopicOptions { replicas: definition.replicas, retention_ms, side_output_prefix: &plan.output().topic };
-        let join = self.join_record.clone().zip(upstream_join.as_ref());
-        let statements = join.into_iter().chain([(self.record.clone(), plan)]).collect();
-        pipeline_topics::create_and_store(pipelines, caller, statements, options).await?;
+    /// Creates the topics and stores the statement, instead of a replaced one. Returns whether its topic had rows,
+    /// and notices about them.
+    pub(super) async fn start(
+        &self,
+        pipelines: &Pipelines,
+        caller: &Caller,
+        replaced: Option<&Replaced<'_>>,
+    ) -> Result<(bool, Vec<Notice>), Failure> {
+        let (server, image, new) = (&pipelines.server, pipelines.server.image(), &self.create_as);
+        let (rows, topic) = (replaced.map_or(Rows::Kept, |it| it.rows), &new.plan.output().topic);
+        let has_rows = match placement::reused_topic(&image, new).filter(|_| rows != Rows::DeletedWithTopic) {
+            Some(topic) => topic_rows::find(server, topic, |_| true).await?.is_some(),
+            None => false,
+        };
+        // Returns the cleanup that remains.
+        let remove = |transaction: &mut Transaction<'_>| {
+            let stale = replaced.map(|it| it.remove(pipelines, transaction, topic)).transpose()?.unwrap_or_default();
+            let deletes_misplaced = has_rows && placement::may_be_misplaced(transaction.image(), new);
+            let cleanup = OutputCleanup { deletes_misplaced, ..stale };
+            Ok((deletes_misplaced || !cleanup.writers.is_empty()).then_some(cleanup))
+        };
+        let (mut notices, mut findings) = (Vec::new(), Findings::default());
+        if replaced.is_some() && image.level() >= ATOMIC_REPLACEMENT_LEVEL {
+            let _running = pipelines.migrations.read().await;
+            topics::transact(server, caller, |transaction| {
+                let cleanup = remove(transaction)?;
+                self.add(pipelines, transaction, cleanup)
+            })
+            .await?;
+            match boxed(cleanup::finish(pipelines, &self.record.name)).await {
+                Ok(found) => findings = found,
+                Err(cause) => {
+                    let message = format!("The old rows of topic {topic} are deleted in the background: {cause}.");
+                    return Ok((has_rows, vec![Notice::new(Code::PipelineState, message)]));
+                }
+            }
+        } else {
+            if (replaced.is_some() || has_rows)
+                && let Some(cleanup) = topics::transact(server, caller, remove).await?
+            {
+                findings = boxed(cleanup::run(pipelines, &cleanup, (&new.definition, &new.plan), None)).await?;
+            }
+            topics::transact(server, caller, |transaction| self.add(pipelines, transaction, None)).await?;
+        }
         for record in self.join_record.iter().chain([&self.record]) {
             savepoint::wait_until_restored(server, &record.name).await;
         }
-        Ok(notice)
+        if findings.has_foreign_rows {
+            let message = format!("Any rows that others wrote to topic {topic} stay in the table.");
+            notices.push(Notice::new(Code::ExistingData, message));
+        }
+        if has_rows && rows == Rows::Kept {
+            let misplaced = " Results that were not in the partition of their key are deleted.";
+            let misplaced = if findings.had_misplaced_rows { misplaced } else { "" };
+            let message = format!(
+                "Topic {topic} already has rows. Each stays in the table until the pipeline writes its key.{misplaced}"
+            );
+            notices.push(Notice::new(Code::ExistingData, message));
+        }
+        Ok((has_rows, notices))
+    }
+
+    /// Adds the statement and its missing topics to a transaction.
+    fn add(
+        &self,
+        pipelines: &Pipelines,
+        transaction: &mut Transaction<'_>,
+        cleanup: Option<OutputCleanup>,
+    ) -> Result<(), Failure> {
+        let CreateAs { plan, definition, upstream_join, .. } = &self.create_as;
+        let inherited = || inherited_retention_ms(&pipelines.server, &self.create_as.first_plan().source().topic);
+        let retention_ms = definition.retention_ms.or_else(inherited);
+        let options =
+            TopicOptions { replicas: definition.replicas, retention_ms, side_output_prefix: &plan.output().topic };
+        let (join, record) =
+            (self.join_record.as_ref().zip(upstream_join.as_ref()), StatementStored { cleanup, ..self.record.clone() });
+        pipeline_topics::add(
+            pipelines,
+            transaction,
+            &Vec::from_iter(join.into_iter().chain([(&record, plan)])),
+            options,
+        )
     }
 
     /// Gives the started pipeline the partitions that its statement names, or says why it has others.
@@ -137,41 +206,38 @@ impl NewPipeline {
     ) -> Result<(), ScriptError> {
         let (server, CreateAs { plan, definition, replaces, .. }) = (&pipelines.server, &self.create_as);
         let (kind, name, topic) = (kind_name(definition), &definition.name, &plan.output().topic);
-        let (new, mut notices, mut is_cleared) = (&self.create_as, self.notices.clone(), false);
+        let (new, mut notices) = (&self.create_as, self.notices.clone());
         let old = catalog.visible().find(|entry| *replaces && entry.statement.name == *name);
         if definition.is_materialized_view {
             restart::check_starts_empty(pipelines, old, new).await?;
         }
-        match old {
-            Some(old) if old.statement.topics.is_some() => {
-                is_cleared = restart::replaces_all_rows(pipelines, old, new).await?;
-                drop::run(pipelines, catalog, name, drop::TopicFate::Kept, out).await?;
-                if is_cleared {
-                    progress::wait_until_ended(pipelines, old.statement.number).await;
-                    if old.definition().is_some_and(|old| definition.recreates_topic_of(old)) {
-                        let image = server.image();
-                        super::topics::delete(server, out.caller(), &[topic.clone().into()]).await?;
-                        if let Some(borrowed) = super::ownership::borrowed_topic(&image, old) {
-                            super::topics::recreate(server, out.caller(), borrowed).await?;
-                        }
-                        out.add_outcome(format!(
-                            "Topic {topic} is created anew, because its columns or formats change."
-                        ));
-                    } else if restart::clear_table(pipelines, old, topic).await? {
-                        notices.push(Notice::new(
-                            Code::ExistingData,
-                            format!("Any rows that others wrote to topic {topic} stay in the table."),
-                        ));
-                    }
-                }
-            }
-            Some(old) => readers::check_unused(pipelines, &old.statement)?,
-            None => {}
-        }
+        let mut replaced = match old {
+            Some(old) if old.statement.topics.is_some() => Some(Replaced::check(pipelines, catalog, old, new).await?),
+            Some(old) => readers::check_unused(pipelines, &old.statement).map(|()| None)?,
+            None => None,
+        };
+        let rows = replaced.as_ref().map_or(Rows::Kept, |it| it.rows);
         let has_same_output = old.and_then(|old| old.plan.as_ref()).is_some_and(|old| old.output().topic == *topic);
-        let starts_empty = has_same_output && self.record.savepoint == 0 && (is_cleared || !plan.output().is_table);
-        if starts_empty && let Some(added) = migration::added_partitions(pipelines, stored, None, new, &mut notices) {
-            commit(server, Kind::PartitionsAdded(added).into()).await?;
+        let starts_empty =
+            has_same_output && self.record.savepoint == 0 && (rows != Rows::Kept || !plan.output().is_table);
+        if let Some(replaced) = replaced.as_mut().filter(|_| starts_empty)
+            && (rows != Rows::DeletedWithTopic || ownership::borrowed_topic(&server.image(), replaced.old).is_some())
+        {
+            replaced.added = migration::added_partitions(pipelines, stored, None, new, &mut notices);
+        }
+        let (had_rows, about_rows) = boxed(self.start(pipelines, out.caller(), replaced.as_ref())).await?;
+        notices.extend(about_rows);
+        if replaced.is_some() {
+            out.send(Event::Done(format!("{name} is dropped."))).await?;
+        }
+        match rows {
+            Rows::DeletedWithTopic => {
+                out.add_outcome(format!("Topic {topic} is created anew, because its columns or formats change."))
+            }
+            Rows::Deleted if had_rows => {
+                out.add_outcome(format!("Topic {topic} already has rows of the replaced pipeline. They are deleted."))
+            }
+            Rows::Deleted | Rows::Kept => {}
         }
         if starts_empty && !plan.output().is_table {
             notices.push(Notice::new(
@@ -181,12 +247,6 @@ impl NewPipeline {
                  twice. To avoid that, use DROP STREAM with DELETE TOPIC instead of OR REPLACE."
                 ),
             ));
-        }
-        match self.start(pipelines, out.caller()).await? {
-            Some(_) if is_cleared => {
-                out.add_outcome(format!("Topic {topic} already has rows of the replaced pipeline. They are deleted."))
-            }
-            kept => notices.extend(kept),
         }
         if !starts_empty {
             self.rescale(pipelines, stored, has_same_output, &mut notices, out).await;
@@ -270,7 +330,7 @@ pub(super) async fn insert(
     out.send_notices(notices).await?;
     let retention_ms = inherited_retention_ms(server, &source);
     let options = TopicOptions { replicas: None, retention_ms, side_output_prefix: &output };
-    pipeline_topics::create_and_store(pipelines, out.caller(), vec![(record, &plan)], options).await?;
+    pipeline_topics::create_and_store(pipelines, out.caller(), (&record, &plan), options).await?;
     savepoint::wait_until_restored(server, &name).await;
     progress::report_unknown_start(pipelines, &name, out).await?;
     warn_if_shorter_retention(server, &source, &output, out).await?;
@@ -288,9 +348,9 @@ async fn check(
     side_output_prefix: &str,
 ) -> Result<(StatementStored, Vec<Notice>), Failure> {
     let mut notices = Vec::new();
+    let start_savepoint = savepoint::resolve_start(server, catalog, plan, &mut notices)?;
     *plan = boundary::with_boundary_scans(&server.image(), catalog, &plan.with_cuts(gets_cuts(server, plan)));
     notices.extend(boundary::unaligned_sources_notice(&server.image(), catalog, plan));
-    let start_savepoint = savepoint::resolve_start(server, catalog, plan, &mut notices)?;
     check_acyclic(catalog, stored, plan)?;
     pipeline_topics::check(server, plan, side_output_prefix).await?;
     if let Some(graph) = plan.graph() {

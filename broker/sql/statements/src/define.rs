@@ -52,7 +52,8 @@ pub(super) async fn create_source(
         }
         let request = new_topic(&definition.topic, partitions, definition.replicas.unwrap_or(-1), &configs);
         let creator = definition.owns_topic.then(|| ownership::creator_name(definition));
-        topics::create(server, out.caller(), &NewTopic { created_by: creator.as_deref(), ..request }).await?;
+        let request = NewTopic { created_by: creator.as_deref(), ..request };
+        topics::transact(server, out.caller(), |transaction| topics::create(transaction, &request)).await?;
         if !definition.owns_topic {
             out.add_outcome(format!("Topic {} is created.", definition.topic));
         } else if has_upserts {

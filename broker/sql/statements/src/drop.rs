@@ -6,19 +6,19 @@ use std::sync::Arc;
 
 use leat_config::Overrides;
 use leat_metadata::record::{StatementDropped, StatementStored, TopicRole};
-use leat_metadata::{ErrorKind, Kind, RESOLUTION_BYTES_MAX, Record, Statement};
+use leat_metadata::{ErrorKind, Image, Kind, RESOLUTION_BYTES_MAX, Record, Statement};
 use leat_node::server::Server;
 use leat_planner::compile::{
     self, Action, Corrections, Definition, JOINED_SUFFIX, MATERIALIZED_SETTING, Resolution, TYPE_ORIGIN_SETTING,
 };
 use leat_planner::notice::{Code, Notice};
-use leat_protocol::{Str, Uuid};
+use leat_protocol::Uuid;
 use leat_sql_catalog::recompile;
 use leat_sql_catalog::topics::topics_to_delete;
 use leat_sql_runtime::{Catalog, CatalogEntry, ORPHANED_SETTING, Pipelines};
 use leat_values::SqlState;
 
-use super::stored::{StoredStatement, store_all, to_record};
+use super::stored::{StoredStatement, add_all, to_record};
 use super::{
     Event, EventSender, Failure, ScriptError, boxed, connectors, ownership, pipeline_topics, restart, schemas, topics,
 };
@@ -65,7 +65,7 @@ pub(super) async fn run(
 ) -> Result<(), ScriptError> {
     let (dropped, delete_topic) = (catalog.find(name)?, fate != TopicFate::Kept);
     check_unread(pipelines, catalog, &dropped.statement, false)?;
-    let (server, mut successors) = (&pipelines.server, Vec::new());
+    let server = &pipelines.server;
     let current = pipelines.catalog(&server.image());
     if let Some(table) = dropped.definition().filter(|it| delete_topic && it.owns_topic) {
         check_topic_deletable(server, (&current, catalog), table)?;
@@ -78,12 +78,22 @@ pub(super) async fn run(
             .filter(is_readers_own)
             .try_for_each(|it| check_unread(pipelines, catalog, &it.statement, false))?;
     }
-    for view in current.dependents(&dropped.statement).into_iter().filter(|it| is_terminated_view(it)) {
-        successors.extend(over_its_topic(server, view).map(|record| StatementStored { replaces: true, ..record }));
-    }
-    let removal = boxed(remove(pipelines, catalog, dropped, successors, fate, out));
+    let removal = boxed(remove(pipelines, catalog, dropped, terminated_readers(pipelines, dropped), fate, out));
     connectors::drop_table(pipelines, &dropped.statement.name, removal, out).await?;
     out.send(Event::Done(format!("{} is dropped.", dropped.statement.name))).await
+}
+
+/// The removal of a pipeline that another one replaces. Its output and side outputs stay.
+pub(super) fn replaced(pipelines: &Pipelines, catalog: &Catalog, old: &CatalogEntry) -> Result<Removal, Failure> {
+    check_unread(pipelines, catalog, &old.statement, false)?;
+    Ok(Removal::of(&pipelines.server.image(), &old.statement, terminated_readers(pipelines, old)))
+}
+
+/// The plain definitions that the terminated views over a dropped statement become.
+fn terminated_readers(pipelines: &Pipelines, dropped: &CatalogEntry) -> Vec<StatementStored> {
+    let (server, current) = (&pipelines.server, pipelines.catalog(&pipelines.server.image()));
+    let views = current.dependents(&dropped.statement).into_iter().filter(|it| is_terminated_view(it));
+    views.filter_map(|view| Some(StatementStored { replaces: true, ..over_its_topic(server, view)? })).collect()
 }
 
 /// Checks that the topic of a table without options can be deleted with it.
@@ -117,6 +127,28 @@ fn is_terminated_view(entry: &CatalogEntry) -> bool {
         && entry.definition().is_some_and(|definition| definition.to_sql().is_some())
 }
 
+/// What drops a statement with its upstream join.
+pub(super) struct Removal {
+    pub(super) records: Vec<Record>,
+    pub(super) internal_topics: Vec<Uuid>,
+}
+
+impl Removal {
+    /// `successors` are stored in the same commit.
+    fn of(image: &Image, statement: &Statement, successors: Vec<StatementStored>) -> Removal {
+        let join = image.statement(&format!("{}{JOINED_SUFFIX}", statement.name)).map(|join| &**join);
+        let drops = std::iter::once(statement).chain(join).map(|statement| {
+            let record = StatementDropped { name: statement.name.clone(), number: statement.number };
+            Record::from(Kind::StatementDropped(record))
+        });
+        let join_topics = join.iter().flat_map(|join| &join.topics).flat_map(|it| [Some(it.output), it.partials]);
+        Removal {
+            records: drops.chain(successors.into_iter().map(to_record)).collect(),
+            internal_topics: statement.topics.iter().map(|it| it.partials).chain(join_topics).flatten().collect(),
+        }
+    }
+}
+
 /// Removes a statement and its internal topics. `successors` are stored in the same commit.
 async fn remove(
     pipelines: &Pipelines,
@@ -126,22 +158,13 @@ async fn remove(
     fate: TopicFate,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
-    let (server, statement, name) = (&pipelines.server, &dropped.statement, &dropped.statement.name);
-    let join_statement = server.image().statement(&format!("{name}{JOINED_SUFFIX}")).cloned();
-    let records = std::iter::once(statement).chain(&join_statement).map(|statement| {
-        let record = StatementDropped { name: statement.name.clone(), number: statement.number };
-        Record::from(Kind::StatementDropped(record))
-    });
-    store_all(pipelines, records.chain(successors.into_iter().map(to_record)).collect()).await?;
-    let mut unused: Vec<Uuid> = statement.topics.iter().filter_map(|topics| topics.partials).collect();
-    let join_topics = join_statement.iter().filter_map(|join_statement| join_statement.topics.as_ref());
-    unused.extend(join_topics.flat_map(|topics| [Some(topics.output), topics.partials]).flatten());
+    let (server, mut image) = (&pipelines.server, Image::clone(&pipelines.server.image()));
+    let Removal { records, internal_topics: mut unused } = Removal::of(&image, &dropped.statement, successors);
+    image.apply_batch(&records.clone().into());
     let (mut notices, delete_topic) = (Vec::new(), fate != TopicFate::Kept);
     if delete_topic {
-        unused.extend(own_topics(server, catalog, dropped, &mut notices).await);
+        unused.extend(own_topics(server, (&image, catalog), dropped, &mut notices).await);
     }
-    let image = server.image();
-    let names: Vec<Str> = unused.iter().filter_map(|id| Some(image.topic_by_id(*id)?.name.clone())).collect();
     let is_affected =
         |it: &&Arc<Statement>| it.topics.as_ref().is_some_and(|it| it.inputs().any(|id| unused.contains(&id)));
     let readers = BTreeSet::from_iter(image.statements().filter(is_affected).map(|it| shown_name(catalog, &it.name)));
@@ -151,14 +174,19 @@ async fn remove(
             format!("these pipelines read a deleted topic, and stop: {readers}. Drop them, or create them again.");
         notices.push(Notice::warning(Code::Topic, message));
     }
-    if !names.is_empty() {
-        topics::delete(server, out.caller(), &names).await?;
-    }
+    let emptied = ownership::borrowed_topic(&image, dropped).filter(|_| fate == TopicFate::Emptied);
+    let deleted = topics::transact(server, out.caller(), |transaction| {
+        add_all(pipelines, transaction, records.clone())?;
+        // The statement goes even if its topics cannot.
+        let deleted = topics::delete(transaction, &unused);
+        if let Some(topic) = emptied.filter(|_| deleted.is_ok()) {
+            topics::recreate(transaction, topic, topic.partition_count())?;
+        }
+        Ok(deleted)
+    });
+    deleted.await??;
     if let Some(definition) = dropped.definition().filter(|_| delete_topic) {
         notices.extend(schemas::delete_subjects(server, out.caller(), definition).await);
-    }
-    if let Some(topic) = ownership::borrowed_topic(&image, dropped).filter(|_| fate == TopicFate::Emptied) {
-        topics::recreate(server, out.caller(), topic).await?;
     }
     out.send_notices(notices).await
 }
@@ -196,20 +224,20 @@ fn shown_name<'a>(visible: &Catalog, name: &'a str) -> &'a str {
 }
 
 /// The topics that `DELETE TOPIC` deletes: the statement's own, and the side outputs that SQL has
-/// created. Adds a notice for each of the others.
+/// created. Adds a notice for each of the others. The image no longer has the statement.
 async fn own_topics(
     server: &Server,
-    catalog: &Catalog,
+    (image, catalog): (&Image, &Catalog),
     dropped: &CatalogEntry,
     notices: &mut Vec<Notice>,
 ) -> Vec<Uuid> {
-    let (image, mut own) = (server.image(), Vec::new());
-    for topic in topics_to_delete(&image, catalog, dropped).into_iter().filter_map(|id| image.topic_by_id(id)) {
+    let mut own = Vec::new();
+    for topic in topics_to_delete(image, catalog, dropped).into_iter().filter_map(|id| image.topic_by_id(id)) {
         let is_output = dropped.statement.topics.as_ref().is_some_and(|topics| topics.output == topic.id)
             || dropped.definition().is_some_and(|definition| definition.topic == *topic.name);
         // A connector writes its rejected rows as a client does.
         let is_connectors = catalog.has_connector(&dropped.statement.name) && topic.role == TopicRole::SideOutput;
-        if is_output || is_connectors || pipeline_topics::is_side_output(server, &image, topic).await {
+        if is_output || is_connectors || pipeline_topics::is_side_output(server, image, topic).await {
             own.push(topic.id);
         } else {
             notices.push(Notice::new(

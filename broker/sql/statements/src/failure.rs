@@ -1,7 +1,7 @@
 //! The error of a statement, and the conversions that assign an error kind to each underlying
 //! error.
 
-use leat_metadata::{ApiError, ErrorKind};
+use leat_metadata::{ApiError, ErrorKind, RecordError};
 use leat_operators::stage::StageError;
 use leat_plan::PlanError;
 use leat_planner::compile::IncompatiblePlan;
@@ -153,6 +153,16 @@ impl From<StageError> for Failure {
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Failure {
         Failure::new(error.kind(), error.to_string())
+    }
+}
+
+impl From<RecordError> for Failure {
+    fn from(rejection: RecordError) -> Failure {
+        match rejection {
+            // Kafka has no error code for this.
+            RecordError::StatementExists(_) => Failure::new(ErrorKind::AlreadyExists, rejection.to_string()),
+            _ => ApiError::from(rejection).into(),
+        }
     }
 }
 

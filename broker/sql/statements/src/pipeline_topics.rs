@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use leat_admin::Caller;
+use leat_admin::topics::Transaction;
 use leat_metadata::record::{StatementStored, TopicRole};
 use leat_metadata::topics::{CREATED_PARTITIONS_MAX, NewTopic};
 use leat_metadata::{ErrorKind, Image, PipelineTopicIds, Topic};
@@ -11,8 +12,8 @@ use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::JOINED_SUFFIX;
 use leat_planner::notice::{Code, Notice};
+use leat_protocol::Uuid;
 use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
-use leat_protocol::{Str, Uuid};
 use leat_sql_catalog::topics::{AuxiliaryTopics, is_intermediate};
 use leat_sql_runtime::{Pipelines, records_from};
 use leat_storage::GroupId;
@@ -138,110 +139,88 @@ pub(super) fn warnings(server: &Server, name: &str) -> Vec<Notice> {
     warnings
 }
 
-/// Creates the missing topics of pipelines, and commits their records with them.
+/// Creates the missing topics of a pipeline, and commits its record with them.
 pub(super) async fn create_and_store(
     pipelines: &Pipelines,
     caller: &Caller,
-    statements: Vec<(StatementStored, &PhysicalPlan)>,
+    statement: (&StatementStored, &PhysicalPlan),
     options: TopicOptions<'_>,
 ) -> Result<(), Failure> {
-    let server = &pipelines.server;
-    let mut creator = TopicCreator { server, caller, created: Vec::new() };
-    let result = async {
-        let mut records = Vec::new();
-        for (record, plan) in statements {
-            let added = record.added_partitions.as_ref().map_or(0, |added| added.partitions.len() as i32);
-            let topics = creator.create_all(plan, added, options).await?;
-            let pause = cycles::initial_pause(&server.image(), &record.name, plan).filter(|_| record.savepoint == 0);
-            let record = StatementStored { pipeline: Some(topics.into()), ..record };
-            records.push(stored::to_record(record));
-            records.extend(pause);
-        }
-        stored::store_all(pipelines, records).await
+    topics::transact(&pipelines.server, caller, |transaction| add(pipelines, transaction, &[statement], options)).await
+}
+
+/// Adds pipelines and their missing topics to a transaction.
+pub(super) fn add(
+    pipelines: &Pipelines,
+    transaction: &mut Transaction<'_>,
+    statements: &[(&StatementStored, &PhysicalPlan)],
+    options: TopicOptions<'_>,
+) -> Result<(), Failure> {
+    let mut records = Vec::new();
+    for &(record, plan) in statements {
+        let added = record.added_partitions.as_ref().map_or(0, |added| added.partitions.len() as i32);
+        let topics = create_missing(&pipelines.server, transaction, plan, added, options)?;
+        let pause = cycles::initial_pause(transaction.image(), &record.name, plan).filter(|_| record.savepoint == 0);
+        records.push(stored::to_record(StatementStored { pipeline: Some(topics.into()), ..record.clone() }));
+        records.extend(pause);
+    }
+    stored::add_all(pipelines, transaction, records)
+}
+
+fn create_missing(
+    server: &Server,
+    transaction: &mut Transaction<'_>,
+    plan: &PhysicalPlan,
+    added_partitions: i32,
+    options: TopicOptions<'_>,
+) -> Result<PipelineTopicIds, Failure> {
+    let (image, output) = (transaction.image().clone(), plan.output());
+    let source = require(&image, &plan.source().topic)?;
+    let others = plan.sources().skip(1).map(|source| Ok(require(&image, &source.topic)?.id));
+    let mut further_sources = others.collect::<Result<Vec<Uuid>, Failure>>()?;
+    let table = if plan.graph().is_some() { None } else { further_sources.pop() };
+    let retention_ms = options.retention_ms.map(|ms| ms.to_string());
+    let mut inherited: Vec<_> = retention_ms.iter().map(|ms| ("retention.ms", ms.as_str())).collect();
+    // Whatever a source accepts must fit into the topics that it is copied to.
+    let sources = plan.sources().filter_map(|source| image.topic(&source.topic));
+    let record_bytes = sources.map(|topic| leat_sql_runtime::budget::max_message_bytes(server, topic.id)).max();
+    let default_bytes = server.config().topic_defaults().max_message_bytes as usize;
+    let record_bytes = record_bytes.filter(|bytes| *bytes > default_bytes).map(|bytes| bytes.to_string());
+    inherited.extend(record_bytes.iter().map(|bytes| ("max.message.bytes", bytes.as_str())));
+    let source_replicas = source.partition(0).map_or(1, |partition| partition.replicas.len());
+    let replicas = options.replicas.unwrap_or_else(|| i16::try_from(source_replicas).unwrap_or(1));
+    let partitions = output.partitions.unwrap_or(source.partition_count());
+    let output_id = if output.name.ends_with(JOINED_SUFFIX) {
+        // The pipeline that reads this topic has a retention hold on the records that it still
+        // needs.
+        let configs = &[("retention.ms", "60000"), ("cleanup.policy", "delete")];
+        topics::create(transaction, &new_topic(&output.topic, partitions, replicas, configs))?
+    } else {
+        let cleanup = [("cleanup.policy", if output.is_table { "compact" } else { "delete" })];
+        let configs = [&cleanup[..], &inherited].concat();
+        let request = new_topic(&output.topic, partitions, replicas, &configs);
+        get_or_create(transaction, &NewTopic { created_by: Some(&output.name), ..request })?
     };
-    let result = result.await;
-    if result.is_err() {
-        for name in creator.created {
-            // This fails for a topic that a pipeline has meanwhile, whether this one or another.
-            let _ = topics::delete(server, caller, &[name]).await;
+    // An existing output topic keeps its number of partitions.
+    let current = transaction.image().clone();
+    let partitions = current.topic_by_id(output_id).map_or(partitions, |topic| topic.partition_count());
+    let names = AuxiliaryTopics::for_plan(&current, plan, options.side_output_prefix, None);
+    let mut topics =
+        PipelineTopicIds { source: source.id, output: output_id, table, further_sources, ..Default::default() };
+    if let Some(name) = &names.partials {
+        let request = topics::state_topic(name, plan.internal_partitions(partitions + added_partitions), replicas);
+        topics.partials = Some(topics::create(transaction, &request)?);
+    }
+    for (id, name) in [(&mut topics.late, names.late.as_ref()), (&mut topics.rejected, Some(&names.rejected))] {
+        if let Some(name) = name {
+            let request = new_topic(name, source.partition_count(), replicas, &inherited);
+            *id = Some(get_or_create(transaction, &NewTopic { role: TopicRole::SideOutput, ..request })?);
         }
     }
-    result
+    Ok(topics)
 }
 
-struct TopicCreator<'a> {
-    server: &'a Server,
-    caller: &'a Caller,
-    created: Vec<Str>,
-}
-
-impl TopicCreator<'_> {
-    async fn create_all(
-        &mut self,
-        plan: &PhysicalPlan,
-        added_partitions: i32,
-        options: TopicOptions<'_>,
-    ) -> Result<PipelineTopicIds, Failure> {
-        let (image, output) = (self.server.image(), plan.output());
-        let source = require(&image, &plan.source().topic)?;
-        let others = plan.sources().skip(1).map(|source| Ok(require(&image, &source.topic)?.id));
-        let mut further_sources = others.collect::<Result<Vec<Uuid>, Failure>>()?;
-        let table = if plan.graph().is_some() { None } else { further_sources.pop() };
-        let retention_ms = options.retention_ms.map(|ms| ms.to_string());
-        let mut inherited: Vec<_> = retention_ms.iter().map(|ms| ("retention.ms", ms.as_str())).collect();
-        // Whatever a source accepts must fit into the topics that it is copied to.
-        let sources = plan.sources().filter_map(|source| image.topic(&source.topic));
-        let record_bytes =
-            sources.map(|topic| leat_sql_runtime::budget::max_message_bytes(self.server, topic.id)).max();
-        let default_bytes = self.server.config().topic_defaults().max_message_bytes as usize;
-        let record_bytes = record_bytes.filter(|bytes| *bytes > default_bytes).map(|bytes| bytes.to_string());
-        inherited.extend(record_bytes.iter().map(|bytes| ("max.message.bytes", bytes.as_str())));
-        let source_replicas = source.partition(0).map_or(1, |partition| partition.replicas.len());
-        let replicas = options.replicas.unwrap_or_else(|| i16::try_from(source_replicas).unwrap_or(1));
-        let partitions = output.partitions.unwrap_or(source.partition_count());
-        let output_id = if output.name.ends_with(JOINED_SUFFIX) {
-            // The pipeline that reads this topic has a retention hold on the records that it still
-            // needs.
-            let configs = &[("retention.ms", "60000"), ("cleanup.policy", "delete")];
-            self.create(new_topic(&output.topic, partitions, replicas, configs)).await?
-        } else {
-            let cleanup = [("cleanup.policy", if output.is_table { "compact" } else { "delete" })];
-            let configs = [&cleanup[..], &inherited].concat();
-            let request = new_topic(&output.topic, partitions, replicas, &configs);
-            self.get_or_create(NewTopic { created_by: Some(&output.name), ..request }).await?
-        };
-        // An existing output topic keeps its number of partitions.
-        let current = self.server.image();
-        let partitions = current.topic_by_id(output_id).map_or(partitions, |topic| topic.partition_count());
-        let names = AuxiliaryTopics::for_plan(&current, plan, options.side_output_prefix, None);
-        let mut topics =
-            PipelineTopicIds { source: source.id, output: output_id, table, further_sources, ..Default::default() };
-        if let Some(name) = &names.partials {
-            let request = topics::state_topic(name, plan.internal_partitions(partitions + added_partitions), replicas);
-            topics.partials = Some(self.create(request).await?);
-        }
-        for (id, name) in [(&mut topics.late, names.late.as_ref()), (&mut topics.rejected, Some(&names.rejected))] {
-            if let Some(name) = name {
-                let request = new_topic(name, source.partition_count(), replicas, &inherited);
-                *id = Some(self.get_or_create(NewTopic { role: TopicRole::SideOutput, ..request }).await?);
-            }
-        }
-        Ok(topics)
-    }
-
-    async fn create(&mut self, request: NewTopic<'_>) -> Result<Uuid, Failure> {
-        let id = topics::create_dedicated(self.server, self.caller, &request).await?;
-        self.created.push(request.name.to_owned().into());
-        Ok(id)
-    }
-
-    async fn get_or_create(&mut self, request: NewTopic<'_>) -> Result<Uuid, Failure> {
-        let (server, name) = (self.server, request.name);
-        let existing = || server.image().topic(name).map(|topic| topic.id);
-        match existing() {
-            Some(id) => Ok(id),
-            // A concurrent statement may create the topic first.
-            None => self.create(request).await.or_else(|failure| existing().ok_or(failure)),
-        }
-    }
+fn get_or_create(transaction: &mut Transaction<'_>, request: &NewTopic<'_>) -> Result<Uuid, Failure> {
+    let existing = transaction.image().topic(request.name).map(|topic| topic.id);
+    existing.map_or_else(|| topics::create(transaction, request), Ok)
 }

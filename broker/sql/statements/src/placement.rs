@@ -5,14 +5,15 @@
 
 use leat_formats::schema::Schemas;
 use leat_formats::{Decoder, RecordInput, encode, encode_unwrapped};
-use leat_plan::{Column, ColumnOrigin, Format, Placement, RecordSchemas, Source, StartPosition};
+use leat_metadata::{Image, Topic};
+use leat_plan::{Column, ColumnOrigin, Format, PhysicalPlan, Placement, RecordSchemas, Source, StartPosition};
 use leat_planner::compile::Definition;
-use leat_planner::notice::{Code, Notice};
 use leat_protocol::partitioner;
 use leat_sql_runtime::Pipelines;
 
 use super::Failure;
 use super::create::CreateAs;
+use super::fenced_writer::FencedWriter;
 use super::topic_rows::{self, Row};
 
 /// The partition to which rules version 3 writes a record's key; `None` if the key of a windowed
@@ -46,36 +47,40 @@ pub(super) fn home_partition(
     partition_of(&key)
 }
 
-/// Prepares an existing topic for a table's new pipeline. Returns a notice if it holds rows.
-pub(super) async fn prepare_topic(pipelines: &Pipelines, new: &CreateAs) -> Result<Option<Notice>, Failure> {
-    let (server, image, output) = (&pipelines.server, pipelines.server.image(), new.plan.output());
-    let first_source = new.first_plan().source();
-    let is_new_table = output.is_table && !matches!(first_source.start, StartPosition::Savepoint(_));
-    let Some(topic) = image.topic(&output.topic).filter(|_| is_new_table) else { return Ok(None) };
+/// The existing topic that a table's new pipeline takes over without the state of its rows.
+pub(super) fn reused_topic<'a>(image: &'a Image, new: &CreateAs) -> Option<&'a Topic> {
+    let (output, start) = (new.plan.output(), &new.first_plan().source().start);
+    Some(&**image.topic(&output.topic).filter(|_| output.is_table && !matches!(start, StartPosition::Savepoint(_)))?)
+}
+
+/// Whether the results of earlier pipelines can be in other partitions than a new one writes them to.
+pub(super) fn may_be_misplaced(image: &Image, new: &CreateAs) -> bool {
+    let has_new_placement =
+        new.plan.graph().is_some_and(|graph| !graph.is_lowered) || new.plan.output().placement != Placement::Legacy;
     // The rows of a topic that another pipeline still writes are not ours to delete.
-    let deletes = (new.plan.graph().is_some_and(|graph| !graph.is_lowered) || output.placement != Placement::Legacy)
-        && topic.partitions.len() > 1
-        && image.has_results(topic)
-        && image.pipeline_writing_to(topic.id).is_none();
-    if topic_rows::find(server, topic, |_| true).await?.is_none() {
-        return Ok(None);
-    }
-    let mut decoder = Decoder::new(&key_source(&new.definition, first_source), &Schemas::default())?;
+    reused_topic(image, new).is_some_and(|topic| {
+        has_new_placement
+            && topic.partitions.len() > 1
+            && image.has_results(topic)
+            && image.pipeline_writing_to(topic.id).is_none()
+    })
+}
+
+/// Deletes the results that are not in the partition of their key. Returns whether there were any.
+pub(super) async fn delete_misplaced(
+    pipelines: &Pipelines,
+    writer: &mut Option<FencedWriter<'_>>,
+    topic: &Topic,
+    (table, plan): (&Definition, &PhysicalPlan),
+) -> Result<bool, Failure> {
+    let mut decoder = Decoder::new(&key_source(table, plan.source()), &Schemas::default())?;
     let misplaced = |row: &Row, partition| {
         let key = Some(row.key.as_deref().filter(|_| !row.is_tombstone)?);
         let record = RecordInput { key, value: None, headers: &[], timestamp: 0, partition, offset: 0 };
-        let home = home_partition(&new.definition, &mut decoder, &record, topic.partitions.len())?;
+        let home = home_partition(table, &mut decoder, &record, topic.partitions.len())?;
         (home != partition).then_some(row.timestamp)
     };
-    let has_deleted = deletes && topic_rows::delete(pipelines, topic, |_| true, misplaced).await?.has_deleted;
-    Ok(Some(Notice::new(
-        Code::ExistingData,
-        format!(
-            "Topic {} already has rows. Each stays in the table until the pipeline writes its key.{}",
-            output.topic,
-            if has_deleted { " Results that were not in the partition of their key are deleted." } else { "" }
-        ),
-    )))
+    Ok(topic_rows::delete(pipelines, writer, topic, |_| true, misplaced).await?.has_deleted)
 }
 
 /// A source of only the key columns of a table.

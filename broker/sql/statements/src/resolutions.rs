@@ -24,9 +24,8 @@ pub(super) fn encode(image: &Image, catalog: &Catalog, number: u64) -> Vec<u8> {
 
 /// Gives the statements of one commit their resolutions, from the catalog that all its records lead to.
 /// Adds a record for each reader of which only the definition changes.
-pub(super) fn attach(pipelines: &Pipelines, records: &mut Vec<Record>) {
-    let current = pipelines.server.image();
-    let (mut image, mut stored) = (Image::clone(&current), Vec::new());
+pub(super) fn attach(pipelines: &Pipelines, current: &Image, records: &mut Vec<Record>) {
+    let (mut image, mut stored) = (current.clone(), Vec::new());
     for record in &mut *records {
         if image.apply(record).is_ok()
             && let Some(Kind::StatementStored(record)) = &mut record.kind
@@ -38,7 +37,11 @@ pub(super) fn attach(pipelines: &Pipelines, records: &mut Vec<Record>) {
     if stored.is_empty() || image.level() < RESOLUTIONS_LEVEL {
         return;
     }
-    let (before, mut readers) = (pipelines.catalog(&current), BTreeMap::new());
+    let committed = pipelines.server.image();
+    let (mut before, mut readers) = (pipelines.catalog(&committed), BTreeMap::new());
+    if !committed.has_same_statements(current) {
+        before = Arc::new(before.with_statements(current.statements().cloned().collect(), &|_| {}));
+    }
     let after = before.with_statements(image.statements().cloned().collect(), &|_| {});
     for (number, record) in stored {
         if record.resolution.is_empty() {

@@ -1,25 +1,97 @@
-//! `CREATE OR REPLACE ... START FROM`: the rows that the replaced pipeline has left in its table.
+//! `CREATE OR REPLACE` of a pipeline that starts anew: its removal, and what becomes of the rows in its table.
 
+use std::sync::Arc;
+
+use leat_admin::topics::Transaction;
 use leat_config::topic::TopicConfig;
-use leat_metadata::{ErrorKind, Image, Topic};
+use leat_metadata::record::{OutputCleanup, PartitionsAdded};
+use leat_metadata::{ErrorKind, Kind, Topic};
 use leat_node::server::Server;
 use leat_plan::{PhysicalPlan, StartPosition, TombstonePolicy};
 use leat_protocol::records::BatchHeader;
-use leat_sql_runtime::{CatalogEntry, Pipelines, records_from, tables};
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, records_from, tables};
 use leat_storage::GroupId;
 
-use super::Failure;
 use super::create::CreateAs;
+use super::drop::{self, Removal};
 use super::topic_rows::{self, Row};
-use super::topics::require;
+use super::topics::{self, require};
+use super::{Failure, cleanup, ownership, stored};
+
+/// What becomes of the rows of a replaced pipeline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rows {
+    Kept,
+    Deleted,
+    DeletedWithTopic,
+}
+
+/// A pipeline that is dropped in the transaction that stores its successor.
+pub(super) struct Replaced<'a> {
+    pub(super) old: &'a CatalogEntry,
+    pub(super) rows: Rows,
+    /// The partitions that its output gains.
+    pub(super) added: Option<PartitionsAdded>,
+    removal: Removal,
+}
+
+impl<'a> Replaced<'a> {
+    pub(super) async fn check(
+        pipelines: &Pipelines,
+        catalog: &Catalog,
+        old: &'a CatalogEntry,
+        new: &CreateAs,
+    ) -> Result<Replaced<'a>, Failure> {
+        let rows = match replaces_all_rows(pipelines, old, new).await? {
+            true if old.definition().is_some_and(|old| new.definition.recreates_topic_of(old)) => {
+                Rows::DeletedWithTopic
+            }
+            true => Rows::Deleted,
+            false => Rows::Kept,
+        };
+        Ok(Replaced { old, rows, added: None, removal: drop::replaced(pipelines, catalog, old)? })
+    }
+
+    /// Adds the removal to a transaction. Returns the rows that are then stale in the topic `output`.
+    pub(super) fn remove(
+        &self,
+        pipelines: &Pipelines,
+        transaction: &mut Transaction<'_>,
+        output: &str,
+    ) -> Result<OutputCleanup, Failure> {
+        let (image, old) = (transaction.image().clone(), &self.old.statement);
+        if image.statement(&old.name).is_none_or(|current| current.number != old.number) {
+            let message = format!("another statement has dropped or replaced {} meanwhile: try again", old.name);
+            return Err(Failure::new(ErrorKind::Retriable, message));
+        }
+        stored::add_all(pipelines, transaction, self.removal.records.clone())?;
+        if pipelines.server.config().delete_topic_enable {
+            topics::delete(transaction, &self.removal.internal_topics)?;
+        }
+        let is_its_output = |topic: &&Arc<Topic>| old.topics.as_ref().is_some_and(|it| it.output == topic.id);
+        let Some(topic) = image.topic(output).filter(is_its_output) else { return Ok(OutputCleanup::default()) };
+        let stale = match self.rows {
+            Rows::Kept => old.cleanup.clone().unwrap_or_default(),
+            Rows::Deleted => cleanup::of_results(topic, self.old),
+            Rows::DeletedWithTopic => {
+                topics::delete(transaction, &[topic.id])?;
+                if ownership::borrowed_topic(&image, self.old).is_some() {
+                    let added = self.added.as_ref().map_or(0, |added| added.partitions.len() as i32);
+                    topics::recreate(transaction, topic, topic.partition_count() + added)?;
+                }
+                return Ok(OutputCleanup::default());
+            }
+        };
+        if let Some(added) = &self.added {
+            transaction.push(Kind::PartitionsAdded(added.clone()).into())?;
+        }
+        Ok(OutputCleanup { coordinator: pipelines.server.node_id, replaced: old.number, ..stale })
+    }
+}
 
 /// Whether the rows of `old` are to be deleted: no new row could overwrite them, or the new pipeline
 /// computes every row that belongs in the table. Any others may be the only copy of old results.
-pub(super) async fn replaces_all_rows(
-    pipelines: &Pipelines,
-    old: &CatalogEntry,
-    new: &CreateAs,
-) -> Result<bool, Failure> {
+async fn replaces_all_rows(pipelines: &Pipelines, old: &CatalogEntry, new: &CreateAs) -> Result<bool, Failure> {
     let (server, image, output) = (&pipelines.server, pipelines.server.image(), new.plan.output());
     let old_output = old.plan.as_ref().map(PhysicalPlan::output).filter(|it| it.is_table && it.topic == output.topic);
     let Some((old_output, topic)) = old_output.zip(image.topic(&output.topic)) else { return Ok(false) };
@@ -65,8 +137,8 @@ pub(super) async fn check_starts_empty(
 
 /// Whether a topic has other rows than the results of `old`.
 pub(super) async fn has_foreign_rows(server: &Server, topic: &Topic, old: &CatalogEntry) -> Result<bool, Failure> {
-    let image = server.image();
-    let is_foreign = |row: &Row| !row.writer.is_some_and(|it| is_own_writer(&image, topic, old, it));
+    let (image, results) = (server.image(), cleanup::of_results(topic, old));
+    let is_foreign = |row: &Row| !row.writer.is_some_and(|it| cleanup::is_stale(&image, &results, it));
     Ok(topic_rows::find(server, topic, is_foreign).await?.is_some())
 }
 
@@ -94,26 +166,4 @@ pub(super) async fn reads_all_history(server: &Server, plan: &PhysicalPlan) -> R
         }
     }
     Ok(true)
-}
-
-/// Whether the pipeline with the number `writer` has computed the table that `old` defines. An ended
-/// pipeline leaves no name, so it counts only if the topic was empty before the table existed.
-fn is_own_writer(image: &Image, topic: &Topic, old: &CatalogEntry, writer: u64) -> bool {
-    let started_empty = topic.created_by.as_ref() == Some(&old.statement.name)
-        || old.definition().is_some_and(|it| it.is_materialized_view);
-    let old = &old.statement;
-    let has_ended = || image.statements().all(|it| it.number != writer && !it.lineage.contains(&writer));
-    writer == old.number
-        || old.lineage.contains(&writer)
-        || (writer < old.compile_order && started_empty && has_ended())
-}
-
-/// Deletes the rows of a replaced pipeline. Returns whether others may have written rows, which stay.
-pub(super) async fn clear_table(pipelines: &Pipelines, old: &CatalogEntry, topic: &str) -> Result<bool, Failure> {
-    let image = pipelines.server.image();
-    let topic = require(&image, topic)?;
-    let is_own = |writer| is_own_writer(&image, topic, old, writer);
-    // With the timestamp 0, a tombstone hides no new row in another partition.
-    let select = |row: &Row, _| (!row.is_tombstone || row.timestamp > 0).then_some(0);
-    Ok(topic_rows::delete(pipelines, topic, is_own, select).await?.has_foreign_rows)
 }

@@ -79,6 +79,7 @@ pub(super) async fn wait_for_results(
         Action::AssertRow(_) | Action::Print(_) => return Ok(()),
         _ => "The result",
     };
+    super::cleanup::wait_for_topics(&cx.pipelines.server, topics).await?;
     boxed(read_your_writes::wait_for_topics(cx.pipelines, name, topics, wait, cx.out)).await
 }
 

@@ -165,9 +165,8 @@ async fn prepare(
     let replication_factor = output.partition(0).map_or(1, |partition| partition.replicas.len());
     let state_topic = &format!("{}-savepoint-{}", output.name, name.trim_end_matches(JOINED_SUFFIX));
     let (partitions, replication_factor) = (merge_partitions.max(1), i16::try_from(replication_factor).unwrap_or(1));
-    let state_topic =
-        topics::create_dedicated(server, caller, &topics::state_topic(state_topic, partitions, replication_factor))
-            .await?;
+    let request = topics::state_topic(state_topic, partitions, replication_factor);
+    let state_topic = topics::transact(server, caller, |transaction| topics::create(transaction, &request)).await?;
     let started = SavepointStarted {
         name,
         pipeline: pipeline.clone(),
@@ -304,10 +303,7 @@ pub(super) async fn delete(server: &Arc<Server>, caller: &Caller, name: &str) ->
     for savepoint in savepoints_named(&server.image(), name) {
         let dropped = SavepointDropped { name: savepoint.name.clone(), number: savepoint.number };
         commit(server, Record::from(Kind::SavepointDropped(dropped))).await?;
-        let state_topic = server.image().topic_by_id(savepoint.state_topic).map(|topic| topic.name.clone());
-        if let Some(state_topic) = state_topic {
-            topics::delete(server, caller, &[state_topic]).await?;
-        }
+        topics::transact(server, caller, |transaction| topics::delete(transaction, &[savepoint.state_topic])).await?;
     }
     Ok(())
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use leat_admin::topics::Transaction;
 use leat_config::Overrides;
 use leat_metadata::record::{ConfigEntry, StatementStored};
-use leat_metadata::{ApiError, ErrorKind, Kind, PLAN_BYTES_MAX, Record, RecordError, Savepoint, Statement, acl};
+use leat_metadata::{ErrorKind, Image, Kind, PLAN_BYTES_MAX, Record, Savepoint, Statement, acl};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
@@ -12,7 +13,7 @@ use leat_plan::graph::Limits;
 use leat_planner::compile::JOIN_ORDER_SETTING;
 use leat_planner::optimize;
 use leat_sql_runtime::Pipelines;
-use leat_sql_runtime::budget::max_message_bytes;
+use leat_sql_runtime::budget::max_message_bytes_in;
 
 use super::Failure;
 
@@ -112,21 +113,34 @@ pub(super) fn to_record(statement: StatementStored) -> Record {
     Kind::StatementStored(Box::new(statement)).into()
 }
 
-/// Commits statements together with other records. Each gets its limits and its resolution.
-pub(super) async fn store_all(pipelines: &Pipelines, mut records: Vec<Record>) -> Result<(), Failure> {
+/// Commits statements together with other records.
+pub(super) async fn store_all(pipelines: &Pipelines, records: Vec<Record>) -> Result<(), Failure> {
+    commit_all(&pipelines.server, complete(pipelines, &pipelines.server.image(), records)?).await
+}
+
+/// Adds statements to a transaction, together with other records.
+pub(super) fn add_all(
+    pipelines: &Pipelines,
+    transaction: &mut Transaction<'_>,
+    records: Vec<Record>,
+) -> Result<(), Failure> {
+    complete(pipelines, transaction.image(), records)?.into_iter().try_for_each(|record| Ok(transaction.push(record)?))
+}
+
+/// Gives each statement among the records that follow `image` its limits and its resolution.
+fn complete(pipelines: &Pipelines, image: &Image, mut records: Vec<Record>) -> Result<Vec<Record>, Failure> {
     for record in &mut records {
         if let Some(Kind::StatementStored(statement)) = &mut record.kind {
-            set_limits(&pipelines.server, statement)
+            set_limits(&pipelines.server, image, statement)
                 .map_err(|error| Failure::new(ErrorKind::Invalid, error.to_string()))?;
         }
     }
-    super::resolutions::attach(pipelines, &mut records);
-    commit_all(&pipelines.server, records).await
+    super::resolutions::attach(pipelines, image, &mut records);
+    Ok(records)
 }
 
 /// Gives a new graph, or its next generation, the limits of this broker and of its output topic.
-fn set_limits(server: &Server, record: &mut StatementStored) -> Result<(), optimize::Error> {
-    let image = server.image();
+fn set_limits(server: &Server, image: &Image, record: &mut StatementStored) -> Result<(), optimize::Error> {
     if record.plan.is_empty() {
         return Ok(());
     }
@@ -139,8 +153,8 @@ fn set_limits(server: &Server, record: &mut StatementStored) -> Result<(), optim
     let buffer_bytes = server.config().memory_budget(Limits::BUFFER_BYTES as u64) as usize;
     // A source's limit applies after compression, so a copy of a record that it has accepted may exceed it.
     let sources = graph.sources().filter_map(|source| image.topic(&source.topic));
-    let source_bytes = sources.map(|topic| max_message_bytes(server, topic.id)).max().unwrap_or(0);
-    let record_bytes = output.map(|topic| match max_message_bytes(server, topic.id) {
+    let source_bytes = sources.map(|topic| max_message_bytes_in(server, image, topic.id)).max().unwrap_or(0);
+    let record_bytes = output.map(|topic| match max_message_bytes_in(server, image, topic.id) {
         bytes if bytes >= source_bytes && graph.only_copies_large_values() => Limits::RECORD_BYTES_MAX,
         bytes => bytes,
     });
@@ -159,14 +173,7 @@ pub(super) async fn commit(server: &Server, record: Record) -> Result<(), Failur
 /// Commits several metadata records together.
 pub(super) async fn commit_all(server: &Server, records: Vec<Record>) -> Result<(), Failure> {
     let outcomes = server.commit_records(records).await?;
-    match outcomes.into_iter().find_map(Result::err) {
-        // Kafka has no error code for this.
-        Some(rejection @ RecordError::StatementExists(_)) => {
-            Err(Failure::new(ErrorKind::AlreadyExists, rejection.to_string()))
-        }
-        Some(rejection) => Err(ApiError::from(rejection).into()),
-        None => Ok(()),
-    }
+    outcomes.into_iter().find_map(Result::err).map_or(Ok(()), |rejection| Err(rejection.into()))
 }
 
 #[cfg(test)]

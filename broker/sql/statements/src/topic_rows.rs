@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use leat_formats::BATCH_BYTES_MAX;
-use leat_metadata::Topic;
+use leat_metadata::{Topic, pipeline_of_producer};
 use leat_node::server::Server;
-use leat_pipeline::operator::Role;
 use leat_planner::compile::NewRecord;
-use leat_protocol::records::{self, BatchHeader};
+use leat_protocol::records::{self, BatchHeader, Builder};
 use leat_sql_runtime::{Pipelines, records_from, tables};
 use leat_storage::GroupId;
 
+use super::fenced_writer::FencedWriter;
 use super::{Failure, values};
 
-/// The maximum number of tombstones in one write.
-const TOMBSTONES_PER_BATCH: usize = 1_000;
+/// The keys of the tombstones in one write have about this size.
+const BATCH_BYTES: usize = 256 << 10;
 
 /// The keys of rows are collected up to about this size, and then deleted.
 const PENDING_BYTES_MAX: usize = 16 << 20;
@@ -78,9 +78,11 @@ pub(super) async fn find(
 }
 
 /// Deletes each key whose latest record is a tombstone or was written by an own pipeline, if `select`
-/// returns the timestamp for its tombstone. `select` also gets the record's partition.
+/// returns the timestamp for its tombstone. `select` also gets the record's partition. Without a `writer`,
+/// the tombstones are written as a client's.
 pub(super) async fn delete(
     pipelines: &Pipelines,
+    writer: &mut Option<FencedWriter<'_>>,
     topic: &Topic,
     is_own: impl Fn(u64) -> bool,
     mut select: impl FnMut(&Row, i32) -> Option<i64>,
@@ -118,13 +120,32 @@ pub(super) async fn delete(
                 }
             }
             deletion.has_deleted |= !pending.is_empty();
-            let tombstone = |(key, at)| NewRecord { key: Some(key), value: None, timestamp: Some(at) };
-            for tombstones in Vec::from_iter(pending.into_iter().map(tombstone)).chunks(TOMBSTONES_PER_BATCH) {
-                values::write(pipelines, group, tombstones).await?;
+            let (mut batch, mut batch_bytes) = (Vec::new(), 0);
+            while let Some((key, at)) = pending.pop_first() {
+                batch_bytes += key.len() + KEY_OVERHEAD_BYTES;
+                batch.push(NewRecord { key: Some(key), value: None, timestamp: Some(at) });
+                if batch_bytes >= BATCH_BYTES || pending.is_empty() {
+                    write(pipelines, writer, group, &batch).await?;
+                    (batch, batch_bytes) = (Vec::new(), 0);
+                }
             }
         }
     }
     Ok(deletion)
+}
+
+async fn write(
+    pipelines: &Pipelines,
+    writer: &mut Option<FencedWriter<'_>>,
+    group: GroupId,
+    tombstones: &[NewRecord],
+) -> Result<(), Failure> {
+    let Some(writer) = writer else { return values::write(pipelines, group, tombstones).await };
+    writer.require_pending().await?;
+    let fill = |batch: &mut Builder| {
+        tombstones.iter().for_each(|it| batch.push(it.timestamp.unwrap_or(0), it.key.as_deref(), None, &[]));
+    };
+    writer.append(group, fill).await
 }
 
 /// Visits the records of one read, and returns the next offset; `None` at the end of the log.
@@ -136,7 +157,7 @@ async fn read(
 ) -> Result<Option<i64>, Failure> {
     let Some((batches, next_offset)) = records_from(server, group, offset).await? else { return Ok(None) };
     for batch in batches {
-        let writer = Role::pipeline_of_producer(BatchHeader::parse(&batch)?.producer_id);
+        let writer = pipeline_of_producer(BatchHeader::parse(&batch)?.producer_id);
         for record in records::records(&batch, BATCH_BYTES_MAX)? {
             let record = record?;
             visit(Row { writer, is_tombstone: record.value.is_none(), timestamp: record.timestamp, key: record.key });

@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
-use leat_admin::topics::NewTopic;
+use leat_admin::topics::{NewTopic, Transaction};
 use leat_admin::{Admin, Caller, Meter};
 use leat_metadata::record::TopicRole;
 use leat_metadata::{ErrorKind, Image, Topic};
 use leat_planner::compile::Action;
 
 use leat_node::server::Server;
-use leat_protocol::{Str, Uuid};
+use leat_protocol::Uuid;
 
 use super::Failure;
 
@@ -63,39 +63,40 @@ pub(super) fn check_mutation_quota(server: &Server, meter: &Meter, action: &Acti
     Ok(())
 }
 
-/// Creates a topic, waits briefly for its leaders, and returns its id.
-pub(super) async fn create(server: &Server, caller: &Caller, topic: &NewTopic<'_>) -> Result<Uuid, Failure> {
-    Admin::new(server)
-        .create_topic(&caller.for_authorized_statement(), topic, LEADER_TIMEOUT)
-        .await
-        .map_err(|error| failure(topic.name, &error))
+/// Commits all that `plan` adds to a transaction or nothing, and waits briefly for the leaders of its topics.
+pub(super) async fn transact<T>(
+    server: &Server,
+    caller: &Caller,
+    plan: impl FnMut(&mut Transaction<'_>) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    Admin::new(server).transact(&caller.for_authorized_statement(), LEADER_TIMEOUT, plan).await
 }
 
 /// Creates a topic that must not exist yet, because an existing one may hold someone else's
-/// records.
-pub(super) async fn create_dedicated(server: &Server, caller: &Caller, topic: &NewTopic<'_>) -> Result<Uuid, Failure> {
+/// records. Returns its id.
+pub(super) fn create(transaction: &mut Transaction<'_>, topic: &NewTopic<'_>) -> Result<Uuid, Failure> {
     let name = topic.name;
-    if server.image().topic(name).is_some() {
+    if transaction.image().topic(name).is_some() {
         let message = format!(
             "topic '{name}' already exists, but a dedicated topic is needed: delete it, or choose another name"
         );
         return Err(Failure::new(ErrorKind::AlreadyExists, message));
     }
-    create(server, caller, topic).await
+    transaction.create_topic(topic).map_err(|error| failure(name, &error))
 }
 
-/// Deletes all of these topics or none. A name without a topic is an error.
-pub(super) async fn delete(server: &Server, caller: &Caller, names: &[Str]) -> Result<(), Failure> {
-    let deleted = Admin::new(server).delete_all_topics(&caller.for_authorized_statement(), names).await;
-    deleted.map_err(|(name, error)| failure(&name, &error))
+/// Deletes those of these topics that exist, or none if one cannot be deleted.
+pub(super) fn delete(transaction: &mut Transaction<'_>, ids: &[Uuid]) -> Result<(), Failure> {
+    let names = Vec::from_iter(ids.iter().filter_map(|id| Some(transaction.image().topic_by_id(*id)?.name.clone())));
+    transaction.delete_topics(&names).map_err(|(name, error)| failure(&name, &error))
 }
 
-/// Creates a deleted topic again, with its settings and its numbers of partitions and replicas.
-pub(super) async fn recreate(server: &Server, caller: &Caller, old: &Topic) -> Result<(), Failure> {
+/// Creates a deleted topic again, with its settings and its number of replicas.
+pub(super) fn recreate(transaction: &mut Transaction<'_>, old: &Topic, partitions: i32) -> Result<(), Failure> {
     let configs = Vec::from_iter(old.configs.iter().map(|(key, value)| (key.as_str(), value.as_str())));
     let replicas = old.partition(0).and_then(|it| i16::try_from(it.replicas.len()).ok()).unwrap_or(-1);
-    let request = new_topic(&old.name, old.partition_count(), replicas, &configs);
-    create(server, caller, &NewTopic { created_by: old.created_by.as_deref(), ..request }).await.map(drop)
+    let request = new_topic(&old.name, partitions, replicas, &configs);
+    create(transaction, &NewTopic { created_by: old.created_by.as_deref(), ..request }).map(drop)
 }
 
 fn failure(topic: &str, error: &leat_admin::Error) -> Failure {

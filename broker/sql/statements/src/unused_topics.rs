@@ -1,5 +1,5 @@
-//! Deletes the state topics that a crash has left behind. Such a topic is created before the record of
-//! its pipeline or savepoint, and deleted after it.
+//! Deletes the state topics that a crash has left behind. That of a savepoint is created before
+//! its record, and deleted after it. Release 0.4.0 did the same for a pipeline.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub(super) async fn delete_periodically(pipelines: &Pipelines) {
         unused.extend(image.topics().filter(|topic| image.is_unused_state(topic)).map(|topic| topic.id));
         for id in unused.intersection(&previous) {
             let Some(name) = server.image().topic_by_id(*id).map(|topic| topic.name.clone()) else { continue };
-            let deleted = boxed(topics::delete(server, &caller, std::slice::from_ref(&name))).await;
+            let deleted = boxed(topics::transact(server, &caller, |it| topics::delete(it, &[*id]))).await;
             match deleted {
                 Ok(()) => tracing::info!(topic = %name, "deleted a state topic that no pipeline or savepoint uses"),
                 Err(reason) => tracing::warn!(%reason, "could not delete an unused state topic"),

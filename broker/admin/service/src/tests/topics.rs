@@ -302,7 +302,7 @@ fn a_topic_requested_by_name_and_by_id_is_not_deleted() {
 #[test]
 fn an_all_or_nothing_deletion_has_no_records_if_one_topic_is_missing() {
     let cluster = Cluster::with_brokers(1).with_topic("a", 1).with_topic("b", 1);
-    let records = |names| plan_deletion(&cluster, &by_name(names)).1.all_or_nothing().records.len();
+    let records = |names| plan_deletion(&cluster, &by_name(names)).1.into_records().map_or(0, |records| records.len());
     assert_eq!((records(&["a", "b"]), records(&["a", "missing"])), (2, 0));
 }
 

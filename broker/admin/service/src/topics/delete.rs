@@ -49,7 +49,7 @@ impl Deletion {
 
 type Entry = Result<Authorized<Delete, Deletion>>;
 
-impl<'a> Admin<'a> {
+impl Admin<'_> {
     /// Deletes topics. Needs Delete on the cluster or the topic.
     pub async fn delete_topics(
         self,
@@ -73,35 +73,6 @@ impl<'a> Admin<'a> {
         };
         self.audit(caller, "DeleteTopics", topics.iter().map(name), errors(&results), changes);
         MutationResults { results: resolve(references, results), throttle_time }
-    }
-
-    /// Deletes the topics of these names, or none of them if one cannot be deleted. The error comes
-    /// with the name of that topic. The mutation quota is charged, but not enforced.
-    pub async fn delete_all_topics(
-        self,
-        caller: &'a Caller,
-        names: &'a [Str],
-    ) -> std::result::Result<(), (Str, Error)> {
-        let names: BTreeSet<&Str> = names.iter().collect();
-        let topics: Vec<_> = names.into_iter().map(|name| TopicRef { name: Some(name.clone()), id: None }).collect();
-        // Authorization looks the topics up.
-        self.sync_image().await;
-        let (config, image) = (self.server.config(), self.server.image());
-        let (_, mut entries) =
-            self.with_authorizer(caller, |authorizer| authorize(authorizer, &image, &config, &topics));
-        self.charge_mutations(caller, MutationOptions::PERMISSIVE, &mut entries, partition_count);
-        let mut changes = Changes::default();
-        let results = self.commit(&mut changes, |image| plan(image, &config, &entries).all_or_nothing()).await;
-        self.audit(
-            caller,
-            "DeleteTopics",
-            topics.iter().filter_map(|topic| topic.name.as_deref()),
-            errors(&results),
-            changes,
-        );
-        let mut results = topics.into_iter().zip(results);
-        results
-            .try_for_each(|(topic, result)| result.map(drop).map_err(|error| (topic.name.unwrap_or_default(), error)))
     }
 }
 

@@ -6,6 +6,7 @@
 //! partitions  additional partitions
 //! restore     a topic from a restore point
 //! delete      by name or by id
+//! transaction together with other records
 //! ```
 
 pub(crate) mod auto_create;
@@ -13,12 +14,14 @@ pub(crate) mod create;
 pub(crate) mod delete;
 pub(crate) mod partitions;
 mod restore;
+mod transaction;
 
 pub use leat_metadata::topics::NewTopic;
 
 pub use self::create::{CreatedTopic, TopicSettings};
 pub use self::delete::TopicRef;
 pub use self::partitions::NewPartitions;
+pub use self::transaction::Transaction;
 use crate::Error;
 
 fn duplicate_name_error() -> Error {

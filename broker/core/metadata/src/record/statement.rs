@@ -66,6 +66,40 @@ pub struct StatementStored {
     /// See [`crate::Statement::resolution`]. From feature level 6.
     #[prost(bytes = "bytes", tag = "22")]
     pub resolution: Bytes,
+    /// See [`crate::Statement::cleanup`]. From feature level 6.
+    #[prost(message, optional, tag = "23")]
+    pub cleanup: Option<OutputCleanup>,
+}
+
+/// The stale rows in the output of a pipeline that has replaced another.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct OutputCleanup {
+    /// The broker that deletes them.
+    #[prost(int32, tag = "1")]
+    pub coordinator: i32,
+    /// The number of the replaced pipeline.
+    #[prost(uint64, tag = "2")]
+    pub replaced: u64,
+    /// The pipelines whose rows are stale, by number.
+    #[prost(uint64, repeated, tag = "3")]
+    pub writers: Vec<u64>,
+    /// So are the rows of each pipeline with a lower number whose state no longer exists.
+    #[prost(uint64, tag = "4")]
+    pub ended_below: u64,
+    /// So are the results that are not in the partition of their key.
+    #[prost(bool, tag = "5")]
+    pub deletes_misplaced: bool,
+}
+
+/// The [`OutputCleanup`] of a pipeline is complete. From feature level 6.
+#[derive(Clone, PartialEq, Message)]
+pub struct OutputCleaned {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its number, so that a later pipeline with the same name is not affected.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
 }
 
 /// An existing statement gets a resolution. From feature level 6.

@@ -15,11 +15,8 @@ use leat_state::{Backend, Store};
 use super::StageRunner;
 use super::entry::Advance;
 use super::graph::GraphRunner;
-use leat_metadata::PipelineTopicIds;
+use leat_metadata::{GRAPH_IDS, PipelineTopicIds};
 use leat_protocol::records::{PIPELINE_IDS, PIPELINE_TASK_MASK};
-
-/// The producer ids of graphs start here. Those of linear plans reach it after 2^39 statements.
-const GRAPH_IDS: i64 = PIPELINE_IDS + (1 << 61);
 
 /// The input topic of each stage of a pipeline.
 pub fn inputs(topics: &PipelineTopicIds) -> impl Iterator<Item = (Stage, Uuid)> {
@@ -176,15 +173,6 @@ impl Role {
             Target::Rejected => (topics.rejected?, side_partition),
         };
         Some((topic_id, partition))
-    }
-
-    /// The number of the pipeline that has a producer id; `None` for a client's.
-    pub fn pipeline_of_producer(producer_id: i64) -> Option<u64> {
-        match producer_id {
-            GRAPH_IDS.. => Some((producer_id - GRAPH_IDS).cast_unsigned() >> 27),
-            PIPELINE_IDS..GRAPH_IDS => Some((producer_id - PIPELINE_IDS).cast_unsigned() >> 22),
-            _ => None,
-        }
     }
 
     /// The producer id of the migration that moves a table's rows before this pipeline starts.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use leat_metadata::Image;
 use leat_metadata::record::{PauseCause, ReasonCode};
-use leat_pipeline::operator::{OperatorId, Role};
+use leat_pipeline::operator::OperatorId;
 use leat_plan::Stage;
 use leat_protocol::records::BatchHeader;
 use leat_sql_catalog::cycles;
@@ -49,7 +49,7 @@ impl InputCounts {
 
     pub(crate) fn add(&mut self, batch: &[u8]) {
         let Ok(header) = BatchHeader::parse(batch) else { return };
-        let writer = Role::pipeline_of_producer(header.producer_id).unwrap_or(0);
+        let writer = leat_metadata::pipeline_of_producer(header.producer_id).unwrap_or(0);
         let key = if header.base_offset < self.first_new_offset { writer | BACKLOG } else { writer };
         *self.by_writer.entry(key).or_default() += u64::try_from(header.records_count).unwrap_or(0);
     }

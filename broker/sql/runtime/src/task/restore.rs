@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use leat_metadata::record::SavepointRestored;
-use leat_metadata::{Image, Kind, OUTPUT_RESTORE, Record, Savepoint, StagePartition};
+use leat_metadata::{Image, Kind, Record, Savepoint, StagePartition};
 use leat_operators::RestoreError;
 use leat_pipeline::operator::{PART_BYTES, SavepointRestore, StatePosition, StateReader};
 use leat_plan::Stage;
@@ -20,10 +20,10 @@ impl Task {
     /// first snapshot. `None` if no savepoint has state for the stage.
     pub(super) async fn restore_savepoint(&self) -> Result<Option<ActiveTask<'_>>, TaskExit> {
         let pipeline = &self.role.pipeline;
-        let moves_rows = |it: &Savepoint| it.pending_restores.contains(&(pipeline.number, OUTPUT_RESTORE));
-        let image = self
-            .wait_for_image(|it| !it.savepoint_by_number(pipeline.savepoint).is_some_and(|it| moves_rows(it)))
-            .await?;
+        let can_start = |image: &Image| {
+            !image.statement(&pipeline.name).is_some_and(|it| it.number == pipeline.number && image.awaits_output(it))
+        };
+        let image = self.wait_for_image(can_start).await?;
         let Some(savepoint) = image.savepoint_by_number(pipeline.savepoint) else { return Ok(None) };
         let plan = pipeline.plan_of(0).map_err(TaskExit::stopped)?.ok_or(TaskExit::LeadershipLost)?;
         let migration = leat_sql_catalog::migration(&savepoint.pipeline, &plan).map_err(TaskExit::stopped)?;

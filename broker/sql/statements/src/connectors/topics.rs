@@ -53,20 +53,13 @@ pub(super) async fn create_and_store(
     configs.extend(retention_ms.iter().map(|ms| ("retention.ms", ms.as_str())));
     let rows = new_topic(&name, table.partitions.unwrap_or(-1), replicas, &configs);
     let rejected = new_topic(&rejected, 1, replicas, &[size, ("cleanup.policy", "delete")]);
-    let (rejected, mut created) = (NewTopic { role: TopicRole::SideOutput, ..rejected }, Vec::new());
-    let result = async {
+    let rejected = NewTopic { role: TopicRole::SideOutput, ..rejected };
+    topics::transact(server, caller, |transaction| {
         for (request, id) in [(&rows, &mut connector.topic_id), (&rejected, &mut connector.rejected_topic_id)] {
-            *id = topics::create_dedicated(server, caller, request).await?.as_bytes().to_vec();
-            created.push(request.name.to_owned());
+            *id = topics::create(transaction, request)?.as_bytes().to_vec();
         }
-        stored::store(pipelines, StatementStored { connector: Some(Box::new(connector)), ..record }).await
-    };
-    let result = result.await;
-    if result.is_err() {
-        for name in created {
-            // This fails if the connector was committed after all.
-            let _ = topics::delete(server, caller, &[name.into()]).await;
-        }
-    }
-    result
+        let record = StatementStored { connector: Some(Box::new(connector.clone())), ..record.clone() };
+        stored::add_all(pipelines, transaction, vec![stored::to_record(record)])
+    })
+    .await
 }

@@ -6,7 +6,6 @@
 mod rescale;
 mod rows;
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use leat_admin::Caller;
@@ -23,7 +22,7 @@ use leat_sql_runtime::{CatalogEntry, PipelineState, Pipelines, boundary, has_fau
 pub(super) use self::rescale::added_partitions;
 use super::pipeline_topics::{self, TopicOptions};
 use super::stored::{StoredStatement, commit, has_cuts};
-use super::{Failure, boxed, control, savepoint, topics};
+use super::{Failure, boxed, cleanup, control, savepoint, topics};
 
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -105,7 +104,7 @@ async fn replace(
         let start_savepoint = Some(savepoint::stop(pipelines, caller, statement, &savepoint_name).await?);
         let record = StoredStatement { start_savepoint, ..stored.clone() }.pipeline_record(name, plan)?;
         let record = StatementStored { replaces: true, added_partitions, ..record };
-        pipeline_topics::create_and_store(pipelines, caller, vec![(record, plan)], options).await
+        pipeline_topics::create_and_store(pipelines, caller, (&record, plan), options).await
     });
     let mut replaced = replaced.await;
     let replaced_after_ms = started_at.elapsed().as_millis();
@@ -163,7 +162,7 @@ async fn finish(pipelines: &Pipelines, caller: &Caller, name: &str) -> Result<bo
     let partials = savepoint.pipeline.topics.as_ref().and_then(|topics| image.topic_by_id(topics.partials?));
     let mut deleted = Ok(());
     if let Some(partials) = partials.filter(|_| catalog.by_number(savepoint.pipeline.number).is_none()) {
-        deleted = topics::delete(server, caller, std::slice::from_ref(&partials.name)).await;
+        deleted = topics::transact(server, caller, |transaction| topics::delete(transaction, &[partials.id])).await;
     }
     // The savepoint goes even if a topic stays: it holds the sources, and keeps a paused pipeline running.
     savepoint::delete(server, caller, name).await.and(deleted).map(|()| true)
@@ -177,26 +176,33 @@ fn inject(savepoint: &Savepoint, fault: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Finishes the migrations whose statements have ended: those of this broker and, on the metadata
+/// Finishes the migrations and cleanups whose statements have ended: those of this broker and, on the metadata
 /// leader, those of brokers that are down.
 pub(super) async fn recover(pipelines: &Pipelines) {
     let (server, mut metadata_changes) = (&pipelines.server, pipelines.server.applied());
-    let has_migrations = |image: &Image| image.savepoints().any(|savepoint| savepoint.coordinator.is_some());
-    while has_migrations(&server.image()) || metadata_changes.changed().await.is_ok() {
+    let has_work = |image: &Image| {
+        image.savepoints().any(|it| it.coordinator.is_some()) || image.statements().any(|it| it.cleanup.is_some())
+    };
+    while has_work(&server.image()) || metadata_changes.changed().await.is_ok() {
         tokio::time::sleep(RECOVERY_INTERVAL).await;
-        if !has_migrations(&server.image()) || server.sync_image(RECOVERY_INTERVAL).await.is_err() {
+        if !has_work(&server.image()) || server.sync_image(RECOVERY_INTERVAL).await.is_err() {
             continue;
         }
-        // A statement holds the lock from before its savepoint exists, so the image is read first.
+        // A statement holds the lock from before its work is in the metadata, so the image is read first.
         let (image, is_idle) = (server.image(), pipelines.migrations.try_write().is_ok());
-        let is_abandoned = |savepoint: &&Arc<Savepoint>| match savepoint.coordinator {
-            Some(node) if node == server.node_id => is_idle,
-            Some(node) => server.metadata.is_local_leader() && !server.peers.alive().contains_key(&node),
-            None => false,
+        let is_abandoned = |coordinator: i32| match coordinator == server.node_id {
+            true => is_idle,
+            false => server.metadata.is_local_leader() && !server.peers.alive().contains_key(&coordinator),
         };
-        for savepoint in image.savepoints().filter(is_abandoned) {
+        for savepoint in image.savepoints().filter(|it| it.coordinator.is_some_and(is_abandoned)) {
             if let Err(reason) = boxed(finish(pipelines, &Caller::internal(), &savepoint.name)).await {
                 tracing::warn!(pipeline = savepoint.pipeline.name, %reason, "could not finish a migration; trying again");
+            }
+        }
+        let cleanups = image.statements().filter(|it| it.pause_reason.is_none());
+        for pipeline in cleanups.filter(|it| it.cleanup.as_ref().is_some_and(|it| is_abandoned(it.coordinator))) {
+            if let Err(reason) = boxed(cleanup::finish(pipelines, &pipeline.name)).await {
+                tracing::warn!(pipeline = pipeline.name, %reason, "could not delete the old rows of a table; trying again");
             }
         }
     }

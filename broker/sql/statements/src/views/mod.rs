@@ -215,7 +215,7 @@ async fn create_pipeline(
     let stored = StoredStatement { settings: &settings, ..StoredStatement::of(server, view) };
     let mut pipeline = NewPipeline::check(server, catalog, &stored, create_as).await?;
     (pipeline.record.view, pipeline.record.replaces) = (view.number, true);
-    pipeline.start(pipelines, &creator).await.map(|_| ())
+    pipeline.start(pipelines, &creator, None).await.map(|_| ())
 }
 
 /// Whether the pipeline of a view would skip the rows from before it is created.

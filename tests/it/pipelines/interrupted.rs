@@ -1,0 +1,106 @@
+//! Statements that replace a materialized view while their broker fails.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use leat_client::sql::Sql;
+use serde_json::{Value as Json, json};
+
+use super::killable::KillableBroker;
+use super::migrations::{EVENTS, KEYS, insert_each_key};
+use super::states::expect_state;
+use super::{Fixture, expect_rows};
+use crate::harness::{Cluster, skip_unless_leat};
+
+/// A view of the first `count` keys.
+fn view(column: &str, count: usize, partitions: i32, fault: &str) -> String {
+    format!(
+        "CREATE OR REPLACE MATERIALIZED VIEW faulty WITH (partitions={partitions}) AS
+         SELECT k, MAX(v) AS {column} FROM events WHERE v < {count} AND k <> '{fault}' GROUP BY k;"
+    )
+}
+
+fn rows(count: usize) -> Json {
+    let rows = BTreeMap::from_iter((0..count).map(|key| (format!("k{key}"), key)));
+    json!(Vec::from_iter(rows))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_is_the_old_or_the_new_one_whenever_its_replacement_is_killed() {
+    if skip_unless_leat("a_view_is_the_old_or_the_new_one_whenever_its_replacement_is_killed") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&[]).await;
+    let script = format!("{EVENTS} {} {}", insert_each_key(0), view("a", KEYS, 1, ""));
+    broker.sql.execute(&script).await.expect("a view");
+    let (mut count, mut took) = (KEYS, Duration::ZERO);
+    for round in 0..12 {
+        expect_rows(&broker.sql, "SELECT * FROM faulty", rows(count)).await;
+        // Every second replacement has another column, and so needs a new topic.
+        let (mut session, statement) = (broker.sql.clone(), view(["a", "b"][round / 2 % 2], count - 1, 2, ""));
+        let repeated = statement.clone();
+        let running = tokio::spawn(async move { session.execute(&statement).await });
+        tokio::time::sleep(took * round as u32 / 12).await;
+        broker.kill();
+        let _ = running.await;
+        let details = Fixture::rows_of(&mut broker.sql, "SHOW CREATE TABLE faulty").await;
+        let is_replaced = json!(details).to_string().contains(&format!("v < {}", count - 1));
+        expect_rows(&broker.sql, "SELECT * FROM faulty", rows(count - usize::from(is_replaced))).await;
+        let started = Instant::now();
+        broker.sql.execute(&repeated).await.expect("a repeated replacement");
+        (count, took) = (count - 1, started.elapsed());
+    }
+    let topics = Fixture::rows_of(&mut broker.sql, "SHOW TOPICS").await;
+    let topics = Vec::from_iter(topics.iter().filter_map(|row| row[0].as_str()).filter(|it| it.starts_with("faulty")));
+    assert_eq!(topics, ["faulty", "faulty-partials", "faulty-rejected"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_broker_completes_a_replacement_whose_broker_is_lost() {
+    if skip_unless_leat("another_broker_completes_a_replacement_whose_broker_is_lost") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.kill(1);
+    let mut command = cluster.command(1);
+    cluster.launch_command(1, command.env("FAULTY_PIPELINE", "faulty"));
+    cluster.wait_until_serving();
+    let [mut coordinator, mut other] = [1, 2].map(|node| Sql::new(cluster.http_address(node).as_str()));
+    let events = EVENTS.replace("partitions=2", "partitions=2, replicas=3");
+    coordinator.execute(&format!("{events} {} {}", insert_each_key(0), view("a", KEYS, 2, ""))).await.expect("a view");
+    expect_rows(&other, "SELECT * FROM faulty", rows(KEYS)).await;
+
+    // The second replacement takes over what the first has left undone.
+    for (count, partitions) in [(10, 3), (5, 4)] {
+        let response = coordinator.execute(&view("a", count, partitions, "fault:cleanup")).await.expect("a view");
+        assert!(response.concat().contains("deleted in the background: an injected fault"), "{response:?}");
+    }
+    let state = expect_state(&mut other, "faulty", "stalled: ").await;
+    assert!(state.contains("rows of the replaced pipeline are being deleted"), "{state}");
+    let refusal = other.execute("SELECT * FROM faulty").await.expect_err("rows of no cut").to_string();
+    assert!(refusal.contains("faulty is being replaced"), "{refusal}");
+    cluster.kill(1);
+    expect_state(&mut other, "faulty", "runs").await;
+    expect_rows(&other, "SELECT * FROM faulty", rows(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replacement_that_cannot_have_its_topics_leaves_the_view() {
+    if skip_unless_leat("a_replacement_that_cannot_have_its_topics_leaves_the_view") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&["delete.topic.enable=false"]).await;
+    let script = format!("{EVENTS} {} {}", insert_each_key(0), view("a", KEYS, 1, ""));
+    broker.sql.execute(&script).await.expect("a view");
+    let too_many_replicas = view("a", 5, 1, "").replace("partitions=1", "replicas=3");
+    for (statement, cause) in [(view("b", 5, 1, ""), "delete.topic.enable"), (too_many_replicas, "Unable to replicate")]
+    {
+        let error = broker.sql.execute(&statement).await.expect_err(&statement).to_string();
+        assert!(error.contains(cause), "{error}");
+        expect_rows(&broker.sql, "SELECT * FROM faulty", rows(KEYS)).await;
+    }
+    broker.sql.execute(&view("a", 5, 1, "")).await.expect("a replacement that keeps the topic");
+    expect_rows(&broker.sql, "SELECT * FROM faulty", rows(5)).await;
+    broker.stop().await;
+}
