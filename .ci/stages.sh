@@ -15,7 +15,7 @@ FULL_STAGES=(
   codecs:20 external-crate:20 semver:60 "$RELEASE_STAGE" release-tests:90 release-sql-tests:90 release-fault-tests:90 python-rig:30
   all-clients:70 segments:30 registry-clients:50 killed-brokers:50 rolling-restarts:70 differential:60 python-page:50
   openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 cuts-faults:50 patterns-faults:50 long-isolation:90 sql-peers:50
-  evolution:30 round-trip:30 debezium:50 connectors:60 postgres-clients:30 upgrade:90 endurance:90 package:90
+  evolution:30 round-trip:30 debezium:50 connectors:60 postgres-clients:60 upgrade:90 endurance:90 package:90
 )
 
 stages_up_to() { printf '%s\n' "${DEFAULT_STAGES[@]%:*}" "${FULL_STAGES[@]%:*}" | sed -n "1,/^$1\$/p"; }

@@ -1,4 +1,4 @@
-//! Statements that replace a materialized view while their broker fails.
+//! Statements that replace or drop a table, while their broker fails or others use it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -103,4 +103,80 @@ async fn a_replacement_that_cannot_have_its_topics_leaves_the_view() {
     broker.sql.execute(&view("a", 5, 1, "")).await.expect("a replacement that keeps the topic");
     expect_rows(&broker.sql, "SELECT * FROM faulty", rows(5)).await;
     broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drop_warns_of_the_rows_that_a_replacement_has_not_deleted() {
+    if skip_unless_leat("a_drop_warns_of_the_rows_that_a_replacement_has_not_deleted") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&[]).await;
+    broker.kill_with_env("FAULTY_PIPELINE", "faulty");
+    let script = format!("{EVENTS} {} {}", view("a", KEYS, 1, ""), view("a", 5, 1, "fault:cleanup"));
+    broker.sql.execute(&script).await.expect("a view");
+    let response = broker.sql.execute("DROP TABLE faulty;").await.expect("a drop").concat();
+    assert!(response.contains("keeps stale rows of a replaced pipeline"), "{response}");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_that_restarts_from_a_savepoint_keeps_no_later_result() {
+    if skip_unless_leat("a_table_that_restarts_from_a_savepoint_keeps_no_later_result") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&[]).await;
+    let add = |v: i32| String::from_iter((0..KEYS).map(|key| format!("INSERT INTO events VALUES ('k{key}', {v}, 0);")));
+    let table = |name: &str, having: &str, start: &str| {
+        format!(
+            "CREATE OR REPLACE TABLE {name} WITH (partitions=3) AS
+             SELECT k, SUM(v) AS n FROM (SELECT * FROM events) e GROUP BY k HAVING SUM(v) {having} {start};"
+        )
+    };
+    // After the savepoint, the rows of the tables change, appear and disappear.
+    let tables = [("sums", "> 0", KEYS), ("large", "> 50", 0), ("small", "< 50", KEYS)];
+    broker.sql.execute(&(EVENTS.to_owned() + &add(10))).await.expect("rows");
+    for (name, having, _) in tables {
+        broker
+            .sql
+            .execute(&format!("{} SAVEPOINT {name} '{name}';", table(name, having, "")))
+            .await
+            .expect("a savepoint");
+    }
+    // The second time, the later results are also those of a pipeline that has started from the savepoint.
+    for _ in 0..2 {
+        broker.sql.execute(&add(100)).await.expect("rows");
+        for (name, count) in [("sums", KEYS), ("large", KEYS), ("small", 0)] {
+            expect_rows(&broker.sql, &format!("SELECT n FROM {name}"), json!(vec![[110]; count])).await;
+        }
+        broker.sql.execute(&format!("PAUSE ALL; {}", add(-100))).await.expect("rows that are not read");
+        broker.sql.execute("DROP TABLE small;").await.expect("a drop");
+        for (name, having, count) in tables {
+            let restart = table(name, having, &format!("START FROM SAVEPOINT '{name}'"));
+            let response = broker.sql.execute(&restart).await.expect("a restart").concat();
+            assert!(!response.contains("cannot be returned"), "{response}");
+            expect_rows(&broker.sql, &format!("SELECT n FROM {name}"), json!(vec![[10]; count])).await;
+        }
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drop_and_the_creation_of_a_reader_do_not_both_succeed() {
+    if skip_unless_leat("a_drop_and_the_creation_of_a_reader_do_not_both_succeed") {
+        return;
+    }
+    let cluster = Cluster::start(3, &[]);
+    let [mut first, mut second] = [1, 2].map(|node| Sql::new(cluster.http_address(node).as_str()));
+    first.execute(EVENTS).await.expect("a stream");
+    for round in 0..10 {
+        first.execute(&view("a", KEYS, 1, "")).await.expect("a view");
+        let drop = async {
+            tokio::time::sleep(Duration::from_millis(round * 4)).await;
+            first.execute("DROP MATERIALIZED VIEW faulty;").await
+        };
+        let results =
+            tokio::join!(drop, second.execute("CREATE MATERIALIZED VIEW reader AS SELECT SUM(a) AS n FROM faulty;"));
+        assert!(results.0.is_ok() != results.1.is_ok(), "{results:?}");
+        first.execute("DROP MATERIALIZED VIEW IF EXISTS reader;").await.expect("a drop");
+    }
 }

@@ -93,3 +93,23 @@ async fn a_flink_script_can_choose_utc_and_drop_its_temporary_view() {
     assert!(error.to_string().contains("always UTC"), "{error}");
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_job_repeats_the_temporary_declarations_of_the_first() {
+    if skip_unless_leat("a_second_job_repeats_the_temporary_declarations_of_the_first") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let declarations =
+        clicks(5).replace("OR REPLACE", "TEMPORARY") + "CREATE TEMPORARY VIEW ids AS SELECT id FROM clicks;";
+    for (job, declarations) in [("one", declarations.clone()), ("two", declarations.replace(", ", ",\n  "))] {
+        fixture
+            .execute(&format!("{declarations} CREATE TABLE {job} AS SELECT id, COUNT(*) AS n FROM ids GROUP BY id;"))
+            .await;
+    }
+    click(&fixture, &["00:00"]).await;
+    expect_rows(&fixture.sql, "SELECT one.n + two.n FROM one, two", json!([[2]])).await;
+    let error = fixture.sql.execute(&declarations.replace("'5'", "'6'")).await.expect_err("another declaration");
+    assert!(error.to_string().contains("already exists"), "{error}");
+    fixture.stop();
+}

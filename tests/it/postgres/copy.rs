@@ -1,6 +1,7 @@
-//! `COPY ... TO STDOUT`.
+//! `COPY ... TO STDOUT` and `FROM STDIN`.
 
 use super::Server;
+use super::client::Client;
 
 #[test]
 fn text_and_csv_keep_special_values_apart() {
@@ -35,7 +36,7 @@ fn the_binary_header_shares_the_first_message() {
 fn other_forms_are_refused() {
     let server = Server::with_events();
     server.connect().check(&[
-        ("COPY events FROM STDIN", "E 0A000; Z I"),
+        ("COPY events FROM 'events.csv'", "E 0A000; Z I"),
         ("COPY events TO 'events.csv'", "E 0A000; Z I"),
         ("COPY events TO STDOUT (FORMAT xml)", "E 22023; Z I"),
         ("COPY events TO STDOUT (DELIMITER 'n')", "E 22023; Z I"),
@@ -55,4 +56,67 @@ fn rows_of_a_stream_arrive_as_they_are_written() {
     }
     client.cancel();
     assert_eq!(client.until('Z'), "E 57014; Z I");
+}
+
+/// Sends the data in messages of `size` bytes, and returns the responses.
+fn copy_from(client: &mut Client, statement: &str, data: &[u8], size: usize) -> String {
+    assert_eq!(client.send_query(statement).until('G'), "G");
+    for message in data.chunks(size) {
+        client.send(b'd', message);
+    }
+    client.send(b'c', &[]).until('Z')
+}
+
+#[test]
+fn each_format_is_read_wherever_its_messages_end() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    let binary = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\
+        \0\x02\0\0\0\x04\0\0\0\x01\0\0\0\x06a,\"\\\nJ\0\x02\0\0\0\x04\0\0\0\x02\xff\xff\xff\xff\
+        \0\x02\0\0\0\x04\0\0\0\x03\0\0\0\0\xff\xff";
+    let formats: [(&str, &[u8]); 5] = [
+        ("", b"1\t\\x61,\"\\\\\\n\\112\n2\t\\N\r\n3\t\n\\.\n"),
+        ("(DELIMITER ',', NULL '-')", b"1,a\\,\"\\\\\\\nJ\n2,-\n3,"),
+        ("WITH CSV HEADER", b"n,\"s\n\"\r\n1,\"a,\"\"\\\nJ\"\r\n2,\r\n3,\"\"\r\n"),
+        (r"(FORMAT csv, ESCAPE '\', NULL 'x')", b"1,a\",\\\"\\\\\n\"J\n2,x\n3,"),
+        ("BINARY", binary),
+    ];
+    for (table, (options, data)) in formats.into_iter().enumerate() {
+        client.rows(&format!("CREATE TABLE t{table} (n int, s text)"));
+        for size in [1, data.len()] {
+            assert_eq!(
+                copy_from(&mut client, &format!("COPY t{table} FROM STDIN {options}"), data, size),
+                "C COPY 3; Z I"
+            );
+        }
+        let query = format!("SELECT n, to_json(s), count(*) FROM t{table} GROUP BY n, s ORDER BY n");
+        assert_eq!(client.rows(&query), [r#"1|"a,\"\\\nJ"|2"#, "2|NULL|2", r#"3|""|2"#], "{options}");
+    }
+}
+
+#[test]
+fn a_copy_with_a_bad_row_writes_nothing() {
+    let server = Server::with_events();
+    let (mut client, many) = (server.connect(), "1\n".repeat(5_000));
+    let header = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
+    let cases: [(&str, Vec<u8>, &str); 8] = [
+        ("", format!("{many}x\n").into(), "22P02"),
+        ("", b"1\n1\t2\n".into(), "22P04"),
+        ("", b"1\n\\.\n2\n".into(), "22P04"),
+        ("CSV", b"1\n\"2\n".into(), "22P04"),
+        ("CSV", vec![b'1'; 17 << 20], "54000"),
+        ("BINARY", b"1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n".into(), "22P04"),
+        ("BINARY", [&header[..], b"\0\x01\x7f\xff\xff\xff"].concat(), "22P04"),
+        ("BINARY", [&header[..], b"\0\x02"].concat(), "22P04"),
+    ];
+    for (options, data, state) in cases {
+        let statement = format!("COPY events (n) FROM STDIN {options}");
+        assert_eq!(copy_from(&mut client, &statement, &data, 8_192), format!("E {state}; Z I"));
+    }
+    assert_eq!(client.send_query("COPY events FROM STDIN").until('G'), "G");
+    assert_eq!(client.send(b'd', b"1\n").send(b'f', b"no more\0").until('Z'), "E 57014; Z I");
+    client.check(&[("BEGIN", "C BEGIN; Z T")]);
+    assert_eq!(copy_from(&mut client, "COPY events FROM STDIN", many.as_bytes(), 8_192), "C COPY 5000; Z T");
+    client.check(&[("ROLLBACK", "C ROLLBACK; Z I"), ("COPY missing FROM STDIN", "E 42P01; Z I")]);
+    assert_eq!(client.rows("SELECT count(*) FROM events"), ["0"]);
 }

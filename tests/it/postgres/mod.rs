@@ -16,6 +16,7 @@ mod sql_states;
 mod statements;
 mod transactions;
 mod types;
+mod views;
 
 use std::net::SocketAddr;
 

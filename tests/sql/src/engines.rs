@@ -276,6 +276,30 @@ fn a_plain_window_has_the_graph_that_release_0_4_0_lowered() {
 }
 
 #[test]
+fn a_new_plan_exchanges_a_long_session_once_for_each_gap() {
+    let exchanged_count = |limits: Limits| {
+        let mut harness = Harness::new(NOW_MS);
+        (harness.flush_rows, harness.limits, harness.lacks_cuts) = (10, limits, true);
+        let query = "SELECT k, COUNT(*) AS `C` FROM s WINDOW SESSION (10 SECONDS, GRACE PERIOD 0 SECONDS) GROUP BY k EMIT FINAL";
+        harness.run(&format!("{SOURCES} CREATE TABLE o AS {query};")).unwrap();
+        let record = |row: i64| Record {
+            value: Some(json!({"k": "a", "t": row * 100}).to_string().into()),
+            ..Record::default()
+        };
+        harness.produce_all("in", Vec::from_iter((0..1_000).map(record))).unwrap();
+        harness.advance("in", i64::MAX);
+        harness.settle().unwrap();
+        let [result] = harness.records("o") else { panic!("{:?}", harness.records("o")) };
+        assert_eq!(serde_json::from_slice::<serde_json::Value>(result.value.as_deref().unwrap()).unwrap()["C"], 1_000);
+        harness.records(&format!("o-partials-{}", harness.running[0].pipeline.number)).len()
+    };
+    let new = Limits::new(Limits::BUFFER_BYTES, None);
+    let counts = [new, Limits { defers_sessions: false, ..new }].map(exchanged_count);
+    // Both send the watermark after each ten rows, and 0.4.0 also the session.
+    assert!(counts[0] + 80 < counts[1], "{counts:?}");
+}
+
+#[test]
 fn a_new_plan_exchanges_a_backlog_of_one_final_window_like_a_single_row() {
     let exchanged_count = |limits: Limits, rows: usize| {
         let mut harness = Harness::new(NOW_MS);

@@ -182,6 +182,7 @@ impl Image {
             Some(Kind::BrokerUnregistered(record)) => self.unregister_broker(record)?,
             Some(Kind::OthersLost(record)) => self.remove_lost_brokers(record)?,
             Some(Kind::ProducerIdsAllocated(record)) => self.allocate_producer_ids(record)?,
+            Some(Kind::StatementStored(record)) if !record.previous_name.is_empty() => self.rename_view(record)?,
             Some(Kind::StatementStored(record)) => self.store_statement(record)?,
             Some(Kind::StatementResolved(record)) => self.resolve_statement(record)?,
             Some(Kind::OutputCleaned(record)) => self.finish_cleanup(record),
@@ -516,6 +517,11 @@ impl Image {
                 {
                     return Err(RecordError::UnknownTopic(deleted));
                 }
+                if self.level() >= crate::ATOMIC_REPLACEMENT_LEVEL
+                    && let Some(deleted) = statement.topics.as_ref().and_then(|topics| topics.inputs().find(is_deleted))
+                {
+                    return Err(RecordError::UnknownTopic(deleted));
+                }
                 self.check_output_is_ready(&statement)?;
                 if statement.savepoint != 0 {
                     self.hand_over(record, &mut statement)?;
@@ -527,6 +533,24 @@ impl Image {
         };
         self.set_connector(&record.name, connector);
         self.statements.insert(record.name.clone(), Arc::new(statement));
+        Ok(Outcome::Done)
+    }
+
+    /// The view keeps its number, so that it is still compiled before its readers.
+    fn rename_view(&mut self, record: &StatementStored) -> Result<Outcome, RecordError> {
+        if self.level() < crate::ATOMIC_REPLACEMENT_LEVEL {
+            return Err(RecordError::Invalid("renaming a view needs feature level 6"));
+        }
+        if self.statements.contains_key(&record.name) {
+            return Err(RecordError::StatementExists(record.name.clone()));
+        }
+        self.check_resolution(&record.resolution)?;
+        let old =
+            self.statements.get(&record.previous_name).filter(|it| it.is_virtual_view() && it.number == record.view);
+        let new = old.and_then(|old| Statement::from_record(record, old.number));
+        let new = new.ok_or_else(|| RecordError::UnknownStatement(record.previous_name.clone()))?;
+        self.statements.remove(&record.previous_name);
+        self.statements.insert(record.name.clone(), Arc::new(new));
         Ok(Outcome::Done)
     }
 

@@ -76,8 +76,8 @@ pub const SQL_REVISION_LEVEL: u32 = 6;
 /// that support only lower levels do not know the `StatementResolved` record.
 pub const RESOLUTIONS_LEVEL: u32 = 6;
 
-/// The level from which the records of an entry can be atomic, and a pipeline can wait for the deletion
-/// of its predecessor's rows. Releases that support only lower levels would ignore both.
+/// The level from which the records of an entry can be atomic, a view can be renamed, and a pipeline can
+/// wait for the deletion of its predecessor's rows. Releases that support only lower levels would ignore those fields.
 pub const ATOMIC_REPLACEMENT_LEVEL: u32 = 6;
 
 /// The level from which the metadata leader sends its commit index with its read index.

@@ -6,9 +6,12 @@ use super::apply::{RecordError, topic_id};
 use super::image::Image;
 use super::record::{Kind, Precondition, Record};
 
+/// The rejection of a record whose precondition does not hold.
+pub const OUTDATED_PLAN: RecordError = RecordError::Invalid("the cluster has changed since it was planned");
+
 impl Image {
     /// A record that is rejected if the brokers' modes, or the partition that it reassigns, differ
-    /// from this image's when it is applied.
+    /// from this image's when it is applied. A drop is also rejected after a new statement, which may need what it drops.
     pub fn conditional(&self, kind: Kind) -> Record {
         let precondition = Some(Box::new(self.precondition_of(&kind)));
         Record { precondition, ..Record::from(kind) }
@@ -16,9 +19,7 @@ impl Image {
 
     pub(super) fn check_precondition(&self, record: &Record) -> Result<(), RecordError> {
         match (&record.kind, &record.precondition) {
-            (Some(kind), Some(expected)) if self.precondition_of(kind) != **expected => {
-                Err(RecordError::Invalid("the cluster has changed since it was planned"))
-            }
+            (Some(kind), Some(expected)) if self.precondition_of(kind) != **expected => Err(OUTDATED_PLAN),
             _ => Ok(()),
         }
     }
@@ -29,6 +30,9 @@ impl Image {
             removed_broker_count: self.removed_brokers.len() as u64,
             ..Precondition::default()
         };
+        if let Kind::StatementDropped(_) = kind {
+            precondition.next_statement_number = self.next_statement_number;
+        }
         if let Kind::PartitionReassigned(record) = kind
             && let Some(topic) = topic_id(&record.topic_id).ok().and_then(|id| self.topic_by_id(id))
             && let Some(partition) = topic.partition(record.partition)

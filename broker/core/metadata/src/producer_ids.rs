@@ -3,8 +3,9 @@
 
 use std::ops::Range;
 
-use leat_protocol::records::PIPELINE_IDS;
+use leat_protocol::records::{PIPELINE_IDS, PIPELINE_TASK_MASK};
 
+use crate::StagePartition;
 use crate::record::{Kind, ProducerIdsAllocated, Record};
 
 /// Ids per block, as in Kafka.
@@ -64,4 +65,10 @@ pub fn pipeline_of_producer(producer_id: i64) -> Option<u64> {
         PIPELINE_IDS..GRAPH_IDS => Some((producer_id - PIPELINE_IDS).cast_unsigned() >> 22),
         _ => None,
     }
+}
+
+/// The task of a graph that has a producer id; `None` for a migration, a linear stage or a client.
+pub fn task_of_producer(producer_id: i64) -> Option<StagePartition> {
+    let task = producer_id & PIPELINE_TASK_MASK;
+    (producer_id >= GRAPH_IDS && task != PIPELINE_TASK_MASK).then_some(((task >> 20) as u32, task as i32 & 0xf_ffff))
 }

@@ -34,7 +34,7 @@ pub use self::group::GroupConfigChanged;
 pub use self::restore::{
     BackupDamage, BackupDamageChanged, RestorePointsChanged, RestoreSource, TopicRestoreCompleted, TopicRestoreStarted,
 };
-pub use self::savepoint::{SavepointDropped, SavepointRestored, SavepointSaved, SavepointStarted};
+pub use self::savepoint::{OutputSequences, SavepointDropped, SavepointRestored, SavepointSaved, SavepointStarted};
 pub use self::schema::{
     SchemaDefinition, SchemaReference, SchemaRegistered, SchemaVersionsDeleted, SubjectSettings, SubjectSettingsChanged,
 };
@@ -113,6 +113,9 @@ pub struct Precondition {
     /// For a reassignment: whether the partition is pinned.
     #[prost(bool, tag = "5")]
     pub is_pinned: bool,
+    /// For the drop of a statement, from feature level 6: the number that the next one gets.
+    #[prost(uint64, tag = "6")]
+    pub next_statement_number: u64,
 }
 
 /// The payload of a metadata record, by record type.

@@ -9,7 +9,7 @@ use leat_protocol::Uuid;
 use super::apply::{Outcome, RecordError, topic_id};
 use super::image::Image;
 use super::level::INTEGRITY_LEVEL;
-use super::record::{SavepointDropped, SavepointRestored, SavepointSaved, SavepointStarted};
+use super::record::{OutputSequences, SavepointDropped, SavepointRestored, SavepointSaved, SavepointStarted};
 use super::statement::Statement;
 
 /// The numbers of the stages that read the internal topic, a linear join's table, and a graph's second
@@ -47,7 +47,7 @@ pub struct Savepoint {
 pub type StagePartition = (u32, i32);
 
 /// One part of a savepoint: the read position of one stage in one input partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavepointPart {
     /// The index of the last log entry included in the saved state.
     pub entry: u64,
@@ -56,6 +56,8 @@ pub struct SavepointPart {
     /// Identifies the attempt that saved this part, to distinguish its records in the state topic
     /// from those of an abandoned attempt.
     pub attempt: u64,
+    /// Where the results that follow the savepoint start; `None` below feature level 6.
+    pub output: Option<OutputSequences>,
 }
 
 impl Savepoint {
@@ -113,10 +115,15 @@ impl Image {
     }
 
     pub(super) fn add_savepoint_part(&mut self, record: &SavepointSaved) -> Result<Outcome, RecordError> {
-        let &SavepointSaved { savepoint, stage, partition, entry, next_offset, attempt } = record;
+        let &SavepointSaved { savepoint, stage, partition, entry, next_offset, attempt, .. } = record;
         // The first complete attempt wins: a restore may already rely on it.
         let add = |existing: &mut Savepoint| {
-            existing.parts.entry((stage, partition)).or_insert(SavepointPart { entry, next_offset, attempt });
+            existing.parts.entry((stage, partition)).or_insert(SavepointPart {
+                entry,
+                next_offset,
+                attempt,
+                output: record.output.clone(),
+            });
         };
         let not_found = || RecordError::UnknownStatement(format!("savepoint {savepoint}"));
         if self.change_savepoint(savepoint, add) { Ok(Outcome::Done) } else { Err(not_found()) }

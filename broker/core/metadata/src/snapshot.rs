@@ -560,8 +560,8 @@ fn statement_from_body(body: &StatementBody) -> Result<Statement, Error> {
 fn savepoint_body(savepoint: &Savepoint) -> SavepointBody {
     let number = savepoint.number;
     let saved = |(&(stage, partition), part): (&(u32, i32), &SavepointPart)| {
-        let &SavepointPart { entry, next_offset, attempt } = part;
-        SavepointSaved { savepoint: number, stage, partition, entry, next_offset, attempt }
+        let &SavepointPart { entry, next_offset, attempt, .. } = part;
+        SavepointSaved { savepoint: number, stage, partition, entry, next_offset, attempt, output: part.output.clone() }
     };
     let pending_restores = |&(pipeline, (stage, partition)): &(u64, (u32, i32))| SavepointRestored {
         savepoint: number,
@@ -586,7 +586,7 @@ fn savepoint_from_body(body: &SavepointBody) -> Result<Savepoint, Error> {
     let malformed = || Error::Malformed(format!("the savepoint {}", body.name));
     let part = |saved: &SavepointSaved| {
         let &SavepointSaved { stage, partition, entry, next_offset, attempt, .. } = saved;
-        ((stage, partition), SavepointPart { entry, next_offset, attempt })
+        ((stage, partition), SavepointPart { entry, next_offset, attempt, output: saved.output.clone() })
     };
     Ok(Savepoint {
         name: body.name.clone(),

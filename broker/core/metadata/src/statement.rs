@@ -194,6 +194,7 @@ impl Statement {
             plan: self.plan.clone(),
             resolution: self.resolution.clone(),
             view: 0,
+            previous_name: String::new(),
             added_partitions: None,
             connector: None,
             replaces: false,

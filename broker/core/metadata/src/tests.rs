@@ -276,7 +276,8 @@ fn started(name: &str, pipeline: &str, part_count: u32) -> Record {
 
 fn saved(savepoint: u64, stage: u32, partition: i32) -> Record {
     let (entry, next_offset, attempt) = (7, 8, 9);
-    Kind::SavepointSaved(SavepointSaved { savepoint, stage, partition, entry, next_offset, attempt }).into()
+    Kind::SavepointSaved(SavepointSaved { savepoint, stage, partition, entry, next_offset, attempt, output: None })
+        .into()
 }
 
 fn restored(savepoint: u64, pipeline: u64, stage: u32, partition: i32) -> Record {

@@ -428,7 +428,7 @@ pub fn changes(batch: &Bytes) -> Result<Vec<Record>, ApplyError> {
     Ok(changes)
 }
 
-/// The error for a client whose change was not committed.
+/// The error for a client whose change is not known to be committed.
 pub(crate) fn not_committed() -> ApiError {
-    ApiError::new(ErrorCode::NOT_CONTROLLER, "The metadata change was not committed; try again.")
+    ApiError::new(ErrorCode::NOT_CONTROLLER, "The metadata change was not confirmed, but may take effect; try again.")
 }

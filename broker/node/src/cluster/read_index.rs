@@ -27,6 +27,9 @@ impl Server {
     pub async fn read_index_with_retry(&self, group: GroupId, deadline: Instant) -> Result<i64, ApiError> {
         loop {
             match self.read_index(group).await {
+                Err(_) if !group.topic_id.is_nil() && self.image().topic_by_id(group.topic_id).is_none() => {
+                    return Err(ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted"));
+                }
                 Err(_) if Instant::now() < deadline => tokio::time::sleep(RETRY_BACKOFF).await,
                 result => return result,
             }

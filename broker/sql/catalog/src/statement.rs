@@ -143,6 +143,7 @@ pub fn authorize_statement(auth: AuthContext<'_>, catalog: &Catalog, action: &Ac
         | Action::Assert(_)
         | Action::Show(_)
         | Action::ShowCreate(_)
+        | Action::Refresh(_)
         | Action::DescribeAll(_)
         | Action::Function(FunctionAction::ShowCreate(_) | FunctionAction::Skip(_))
         | Action::DescribeFunction(_)

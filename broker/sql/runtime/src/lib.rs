@@ -59,7 +59,9 @@ pub use self::error::Error;
 pub use self::host::{Pipelines, start};
 pub use self::pause::{pause, pause_record};
 pub use self::pipeline_state::{PipelineState, stopped_pipelines};
-pub use self::records::{handle_request as handle_records_request, read as records_from, sample as sample_from};
+pub use self::records::{
+    clean_end, handle_request as handle_records_request, read as records_from, sample as sample_from,
+};
 pub use self::registry::latest_schema_sequence;
 pub use self::reports::{Reports, StageReport, handle_request as handle_stages_request};
 pub use self::sample::PartitionSample;

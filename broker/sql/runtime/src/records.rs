@@ -21,7 +21,8 @@ pub async fn read(server: &Server, group: GroupId, offset: i64) -> Result<Option
         Leader::Local(partition) => return read_local(server, partition, offset).await,
         Leader::Remote(leader) => leader,
     };
-    let request = PeerRequest::Records(RecordsRequest { group: Some(group.into()), offset, sample_bytes: 0 });
+    let request =
+        PeerRequest::Records(RecordsRequest { group: Some(group.into()), offset, ..RecordsRequest::default() });
     let response = server.peers.request(leader, request).await?;
     let next_offset = response.index.cast_signed();
     Ok((next_offset > offset).then_some((log::split(response.body)?, next_offset)))
@@ -41,13 +42,27 @@ pub async fn sample(
         }
         Leader::Remote(leader) => leader,
     };
-    let request =
-        RecordsRequest { group: Some(group.into()), offset: from_offset.unwrap_or(-1), sample_bytes: bytes.max(1) };
+    let request = RecordsRequest {
+        group: Some(group.into()),
+        offset: from_offset.unwrap_or(-1),
+        sample_bytes: bytes.max(1),
+        is_for_clean_end: false,
+    };
     let response = server.peers.request(leader, PeerRequest::Records(request)).await?;
     Ok(PartitionSample {
         batch: response.body,
         first_skipped_offset: (response.index > 0).then_some(response.index.cast_signed()),
     })
+}
+
+/// The offset before which the leader has compacted its log.
+pub async fn clean_end(server: &Server, group: GroupId) -> Result<i64, Error> {
+    let request = RecordsRequest { group: Some(group.into()), is_for_clean_end: true, ..RecordsRequest::default() };
+    let response = match leader_of(server, group)? {
+        Leader::Local(_) => handle_request(server, request).await?,
+        Leader::Remote(leader) => server.peers.request(leader, PeerRequest::Records(request)).await?,
+    };
+    Ok(response.index.cast_signed())
 }
 
 enum Leader {
@@ -74,6 +89,11 @@ pub async fn handle_request(server: &Server, request: RecordsRequest) -> Result<
     let partition =
         server.partition_of(group).filter(|partition| partition.is_local_leader()).ok_or_else(not_leader)?;
     let storage_error = |reason: Error| ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, reason.to_string());
+    if request.is_for_clean_end {
+        server.shard(&partition).open(&partition).await;
+        let index = partition.reader().map_or(0, |reader| reader.clean_end()).cast_unsigned();
+        return Ok(PeerResponse { index, body: Bytes::new() });
+    }
     if request.sample_bytes > 0 {
         let from_offset = (request.offset >= 0).then_some(request.offset);
         let sample =

@@ -10,7 +10,7 @@ use super::create::CreateAs;
 use super::stored::StoredStatement;
 use super::{
     Event, EventSender, Failure, ScriptError, SqlAuthorizer, accept_loss, assert, boxed, connectors, control, create,
-    define, drop, explain, functions, running_queries, savepoint, show, upgrade, values,
+    define, drop, explain, functions, read_your_writes, running_queries, savepoint, show, upgrade, values,
 };
 
 /// Executes one authorized statement.
@@ -70,6 +70,7 @@ pub(super) async fn execute(
         Action::DropType { name, is_missing } => boxed(define::drop_type(server, &name, is_missing, out)).await,
         Action::Assert(assert) => boxed(assert::run(pipelines, authorizer, &assert, out)).await,
         Action::Show(what) => boxed(show::list(pipelines, authorizer, catalog, stored.settings, what, out)).await,
+        Action::Refresh(name) => boxed(read_your_writes::refresh(pipelines, &name, out)).await,
         Action::ShowCreate(name) => boxed(show::create(catalog, &name, out)).await,
         Action::Describe { name, extended } => boxed(show::describe(pipelines, catalog, &name, extended, out)).await,
         Action::DescribeAll(what) => boxed(show::describe_all(pipelines, catalog, what, out)).await,

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::fenced_writer::FencedWriter;
 use super::stored::commit;
 use super::topic_rows::{self, Row};
-use super::{Failure, placement, progress, topics};
+use super::{Failure, placement, progress, rollback, topics};
 
 /// How long a query waits for a cleanup.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,6 +27,8 @@ pub(super) struct Findings {
     /// Others may have written rows, which stay.
     pub(super) has_foreign_rows: bool,
     pub(super) had_misplaced_rows: bool,
+    /// Some results that follow the savepoint stay.
+    pub(super) keeps_later_results: bool,
 }
 
 /// The cleanup of all rows that were computed for the table that `old` defines. An ended pipeline leaves no name,
@@ -70,6 +72,9 @@ pub(super) async fn run(
         let select = |row: &Row, _| (!is_successors(row) && (!row.is_tombstone || row.timestamp > 0)).then_some(0);
         let deletion = topic_rows::delete(pipelines, &mut writer, topic, is_own, select).await?;
         findings.has_foreign_rows = deletion.has_foreign_rows;
+    }
+    if let Some(successor) = successor.filter(|_| cleanup.rolls_back) {
+        findings.keeps_later_results = !rollback::run(pipelines, successor, topic).await?;
     }
     if cleanup.deletes_misplaced {
         findings.had_misplaced_rows = placement::delete_misplaced(pipelines, &mut writer, topic, (table, plan)).await?;

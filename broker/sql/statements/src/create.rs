@@ -20,7 +20,7 @@ use super::restart::{self, Replaced, Rows};
 use super::stored::StoredStatement;
 use super::{
     Event, EventSender, Failure, ScriptError, boxed, control, migration, ownership, placement, progress, readers,
-    replace, savepoint, topic_rows, topics,
+    replace, rollback, savepoint, topic_rows, topics,
 };
 
 /// A compiled `CREATE ... AS SELECT`.
@@ -60,6 +60,8 @@ pub(super) struct NewPipeline {
     pub(super) create_as: CreateAs,
     pub(super) record: StatementStored,
     join_record: Option<StatementStored>,
+    /// The pipelines that it reads, each with its place in the order of compilation, which only a new start changes.
+    upstream: Vec<(String, u64)>,
     notices: Vec<Notice>,
 }
 
@@ -80,7 +82,12 @@ impl NewPipeline {
             let (record, _) = check(server, catalog, stored, &name, plan, &prefix).await?;
             join_record = Some(StatementStored { replaces: true, ..record });
         }
+        let upstream = create_as
+            .first_plan()
+            .sources()
+            .filter_map(|it| catalog.pipeline(&it.name).ok().filter(|entry| entry.statement.name == it.name));
         Ok(NewPipeline {
+            upstream: upstream.map(|it| (it.statement.name.clone(), it.statement.compile_order)).collect(),
             record: StatementStored { replaces: create_as.replaces, ..record },
             join_record,
             create_as,
@@ -102,38 +109,48 @@ impl NewPipeline {
             Some(topic) => topic_rows::find(server, topic, |_| true).await?.is_some(),
             None => false,
         };
-        // Returns the cleanup that remains.
-        let remove = |transaction: &mut Transaction<'_>| {
+        let savepoint = image.savepoint_by_number(self.record.savepoint);
+        let savepoint = savepoint.filter(|it| rows == Rows::Kept && rollback::is_needed(&image, it, &new.plan));
+        let is_resumable = (replaced.is_some() || savepoint.is_some()) && image.level() >= ATOMIC_REPLACEMENT_LEVEL;
+        let mut rolls_back = false;
+        let running = pipelines.migrations.read().await;
+        // Returns a cleanup that has to precede the statement's record.
+        let first_step = topics::transact(server, caller, |transaction| {
             let stale = replaced.map(|it| it.remove(pipelines, transaction, topic)).transpose()?.unwrap_or_default();
             let deletes_misplaced = has_rows && placement::may_be_misplaced(transaction.image(), new);
-            let cleanup = OutputCleanup { deletes_misplaced, ..stale };
-            Ok((deletes_misplaced || !cleanup.writers.is_empty()).then_some(cleanup))
+            let image = transaction.image();
+            rolls_back =
+                savepoint.zip(image.topic(topic)).is_some_and(|(it, topic)| rollback::is_possible(image, it, topic));
+            let cleanup = OutputCleanup { coordinator: server.node_id, deletes_misplaced, rolls_back, ..stale };
+            match (deletes_misplaced || rolls_back || !cleanup.writers.is_empty()).then_some(cleanup) {
+                Some(cleanup) if !is_resumable => Ok(Some(cleanup)),
+                cleanup => self.add(pipelines, transaction, cleanup).map(|()| None),
+            }
+        });
+        let (mut notices, name) = (Vec::new(), &self.record.name);
+        let findings = match first_step.await? {
+            None => boxed(cleanup::finish(pipelines, name)).await.unwrap_or_else(|cause| {
+                let message = format!("The stale rows of topic {topic} are deleted in the background: {cause}.");
+                notices.push(Notice::new(Code::PipelineState, message));
+                Findings::default()
+            }),
+            Some(cleanup) => {
+                boxed(self.add_after(pipelines, caller, &cleanup)).await.map_err(|failure| match replaced {
+                    Some(_) => failure.with_hint(&format!("{name} is dropped.")),
+                    None => failure,
+                })?
+            }
         };
-        let (mut notices, mut findings) = (Vec::new(), Findings::default());
-        if replaced.is_some() && image.level() >= ATOMIC_REPLACEMENT_LEVEL {
-            let _running = pipelines.migrations.read().await;
-            topics::transact(server, caller, |transaction| {
-                let cleanup = remove(transaction)?;
-                self.add(pipelines, transaction, cleanup)
-            })
-            .await?;
-            match boxed(cleanup::finish(pipelines, &self.record.name)).await {
-                Ok(found) => findings = found,
-                Err(cause) => {
-                    let message = format!("The old rows of topic {topic} are deleted in the background: {cause}.");
-                    return Ok((has_rows, vec![Notice::new(Code::PipelineState, message)]));
-                }
-            }
-        } else {
-            if (replaced.is_some() || has_rows)
-                && let Some(cleanup) = topics::transact(server, caller, remove).await?
-            {
-                findings = boxed(cleanup::run(pipelines, &cleanup, (&new.definition, &new.plan), None)).await?;
-            }
-            topics::transact(server, caller, |transaction| self.add(pipelines, transaction, None)).await?;
-        }
+        drop(running);
         for record in self.join_record.iter().chain([&self.record]) {
             savepoint::wait_until_restored(server, &record.name).await;
+        }
+        if savepoint.is_some() && (!rolls_back || findings.keeps_later_results) {
+            let message = format!(
+                "topic {topic} cannot be returned to the savepoint, so a later result stays until the pipeline changes its \
+                 key. To rule that out, choose a new topic, or START FROM EARLIEST."
+            );
+            notices.push(Notice::warning(Code::ExistingData, message));
         }
         if findings.has_foreign_rows {
             let message = format!("Any rows that others wrote to topic {topic} stay in the table.");
@@ -150,6 +167,18 @@ impl NewPipeline {
         Ok((has_rows, notices))
     }
 
+    async fn add_after(
+        &self,
+        pipelines: &Pipelines,
+        caller: &Caller,
+        cleanup: &OutputCleanup,
+    ) -> Result<Findings, Failure> {
+        let findings =
+            cleanup::run(pipelines, cleanup, (&self.create_as.definition, &self.create_as.plan), None).await?;
+        topics::transact(&pipelines.server, caller, |transaction| self.add(pipelines, transaction, None)).await?;
+        Ok(findings)
+    }
+
     /// Adds the statement and its missing topics to a transaction.
     fn add(
         &self,
@@ -157,6 +186,15 @@ impl NewPipeline {
         transaction: &mut Transaction<'_>,
         cleanup: Option<OutputCleanup>,
     ) -> Result<(), Failure> {
+        let is_gone = |(name, order): &&(String, u64)| {
+            transaction.image().statement(name).is_none_or(|it| it.compile_order != *order)
+        };
+        if let Some((name, _)) = self.upstream.iter().find(is_gone) {
+            return Err(Failure::new(
+                ErrorKind::Retriable,
+                format!("{name} was dropped or replaced meanwhile: try again"),
+            ));
+        }
         let CreateAs { plan, definition, upstream_join, .. } = &self.create_as;
         let inherited = || inherited_retention_ms(&pipelines.server, &self.create_as.first_plan().source().topic);
         let retention_ms = definition.retention_ms.or_else(inherited);

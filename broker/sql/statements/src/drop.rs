@@ -12,6 +12,7 @@ use leat_planner::compile::{
     self, Action, Corrections, Definition, JOINED_SUFFIX, MATERIALIZED_SETTING, Resolution, TYPE_ORIGIN_SETTING,
 };
 use leat_planner::notice::{Code, Notice};
+use leat_planner::sql::ObjectKind;
 use leat_protocol::Uuid;
 use leat_sql_catalog::recompile;
 use leat_sql_catalog::topics::topics_to_delete;
@@ -20,7 +21,8 @@ use leat_values::SqlState;
 
 use super::stored::{StoredStatement, add_all, to_record};
 use super::{
-    Event, EventSender, Failure, ScriptError, boxed, connectors, ownership, pipeline_topics, restart, schemas, topics,
+    Event, EventSender, Failure, ScriptError, boxed, cleanup, connectors, ownership, pipeline_topics, restart, schemas,
+    topics,
 };
 
 /// What becomes of the topic of a dropped definition.
@@ -81,6 +83,24 @@ pub(super) async fn run(
     let removal = boxed(remove(pipelines, catalog, dropped, terminated_readers(pipelines, dropped), fate, out));
     connectors::drop_table(pipelines, &dropped.statement.name, removal, out).await?;
     out.send(Event::Done(format!("{} is dropped.", dropped.statement.name))).await
+}
+
+/// What `CASCADE` drops before a statement, readers first. Nothing, unless they are all views.
+pub(super) fn cascade(
+    pipelines: &Pipelines,
+    catalog: &Catalog,
+    name: &str,
+) -> Result<Vec<(ObjectKind, String)>, Failure> {
+    let (dropped, current) = (catalog.find(name)?, pipelines.catalog(&pipelines.server.image()));
+    let mut readers = current.dependents(&dropped.statement);
+    readers.sort_by_cached_key(|reader| current.dependents(&reader.statement).len());
+    let view = |reader: &CatalogEntry| {
+        let is_materialized = reader.definition().is_some_and(|it| it.is_materialized_view);
+        let kind = if is_materialized { ObjectKind::MaterializedView } else { ObjectKind::View };
+        let name = reader.statement.name.clone();
+        ((is_materialized || reader.is_view()) && !catalog.is_hidden(&name)).then_some((kind, name))
+    };
+    Ok(readers.into_iter().map(view).collect::<Option<_>>().unwrap_or_default())
 }
 
 /// The removal of a pipeline that another one replaces. Its output and side outputs stay.
@@ -159,11 +179,16 @@ async fn remove(
     out: &EventSender,
 ) -> Result<(), ScriptError> {
     let (server, mut image) = (&pipelines.server, Image::clone(&pipelines.server.image()));
+    let stays_defined = successors.iter().any(|it| it.name == dropped.statement.name);
     let Removal { records, internal_topics: mut unused } = Removal::of(&image, &dropped.statement, successors);
     image.apply_batch(&records.clone().into());
     let (mut notices, delete_topic) = (Vec::new(), fate != TopicFate::Kept);
     if delete_topic {
         unused.extend(own_topics(server, (&image, catalog), dropped, &mut notices).await);
+    } else if let Err(cause) = boxed(cleanup::finish(pipelines, &dropped.statement.name)).await {
+        let message =
+            format!("the topic keeps stale rows of a replaced pipeline ({cause}): delete it before it is used again.");
+        notices.push(Notice::warning(Code::ExistingData, message));
     }
     let is_affected =
         |it: &&Arc<Statement>| it.topics.as_ref().is_some_and(|it| it.inputs().any(|id| unused.contains(&id)));
@@ -176,6 +201,16 @@ async fn remove(
     }
     let emptied = ownership::borrowed_topic(&image, dropped).filter(|_| fate == TopicFate::Emptied);
     let deleted = topics::transact(server, out.caller(), |transaction| {
+        if let Some(statement) = transaction.image().statement(&dropped.statement.name) {
+            if statement.number != dropped.statement.number {
+                return Err(Failure::new(
+                    ErrorKind::Retriable,
+                    format!("{} was replaced meanwhile: try again", statement.name),
+                ));
+            }
+            // A reader may have been created since the first check.
+            check_unread(pipelines, catalog, statement, stays_defined)?;
+        }
         add_all(pipelines, transaction, records.clone())?;
         // The statement goes even if its topics cannot.
         let deleted = topics::delete(transaction, &unused);

@@ -9,13 +9,15 @@ use std::sync::Arc;
 
 use leat_admin::authentication::Session;
 use leat_config::Overrides;
-use leat_metadata::VIEW_SETTING;
+use leat_metadata::{ErrorKind, VIEW_SETTING};
 use leat_planner::compile::{self, Action, SchemaNeed};
-use leat_planner::sql::{self, Show, Statement, StatementKind};
+use leat_planner::notice::{Code, Notice};
+use leat_planner::sql::{self, Identifier, ObjectKind, Show, Statement, StatementKind};
 use leat_sql_runtime::{Catalog, Pipelines};
 
 use super::action::execute;
 use super::prepare::{PreparedStatement, prepare};
+use super::rename::Renaming;
 use super::stored::StoredStatement;
 use super::upstream::Upstream;
 use super::{
@@ -46,7 +48,12 @@ pub(super) async fn execute_statements(
     for (index, statement) in parsed.iter().enumerate() {
         out.meter.wait_for_time().await;
         executor.check_statement_set(parsed, index, &refusals).await?;
-        executor.run(statement, plan.take(), refusals.get(&index)).await?;
+        match &statement.kind {
+            StatementKind::Rename { name, to } => boxed(executor.rename(name, to)).await?,
+            StatementKind::Drop { cascades: true, .. } => boxed(executor.drop_with_readers(statement)).await?,
+            _ => executor.run(statement, plan.take(), refusals.get(&index)).await?,
+        }
+        plan = None;
     }
     Ok(())
 }
@@ -68,6 +75,10 @@ impl Executor<'_> {
         refusal: Option<&Failure>,
     ) -> Result<(), ScriptError> {
         let (pipelines, out, catalog) = (self.pipelines, self.out, self.catalog());
+
+        let stored_text = |name: &_| Some(&*catalog.find(&catalog.definitions.find(name)?.name).ok()?.statement.text);
+        let repeated = statement.as_repeated(stored_text);
+        let statement = repeated.as_ref().unwrap_or(statement);
 
         // Compile. `ALTER` stands for the stored statement with its changes.
         let altered = alter::expand(&self.authorizer, &catalog, statement, &self.settings)?;
@@ -109,6 +120,57 @@ impl Executor<'_> {
         }
         self.execute(statement, plan, &catalog).await?;
         out.send_notices(boxed(schemas::publish(&pipelines.server, out.caller(), &needs)).await).await
+    }
+
+    /// Needs the permissions to drop the view and its readers, and to create it under the new name.
+    async fn rename(&self, name: &Identifier, to: &Identifier) -> Result<(), ScriptError> {
+        let (pipelines, catalog) = (self.pipelines, self.catalog());
+        let renaming = Renaming::check(pipelines, &catalog, (name, to), &self.settings)?;
+        let (view, current) = (&renaming.view.statement, pipelines.catalog(&pipelines.server.image()));
+        for changed in std::iter::once(renaming.view).chain(current.dependents(view)) {
+            let name = changed.statement.name.clone();
+            let action = Action::Drop { kind: ObjectKind::View, name, is_missing: false, delete_topic: false };
+            self.authorizer.check(&catalog, &action)?;
+        }
+        let creation = renaming.creation(&catalog)?;
+        let plan = boxed(prepare(self.context(&view.settings), catalog.clone(), &creation, None, false)).await?;
+        if leat_sql_catalog::names::new_definition(&plan.compiled.action).is_some_and(|it| it.alias.is_some()) {
+            let message = format!("renaming {} needs the permission to create a topic with the new name", view.name);
+            return Err(Failure::new(ErrorKind::Denied, message).into());
+        }
+        self.admit(&creation, &plan).await?;
+        renaming.run(pipelines, self.out).await
+    }
+
+    /// Drops nothing unless the client may drop everything.
+    async fn drop_with_readers(&mut self, statement: &Statement) -> Result<(), ScriptError> {
+        let check = async |statement: &Statement| {
+            let plan = boxed(prepare(self.context(&self.settings), self.catalog(), statement, None, false)).await?;
+            self.authorizer.check(&plan.catalog, &plan.compiled.action).map(|()| plan)
+        };
+        let (plan, mut readers) = (check(statement).await?, Vec::new());
+        if let Action::Drop { name, is_missing: false, .. } = &plan.compiled.action {
+            for (kind, text) in crate::drop::cascade(self.pipelines, &plan.catalog, name)? {
+                let name = Identifier { text, quoted: true, schema: None, at: statement.at };
+                let kind = StatementKind::Drop {
+                    kind,
+                    name: name.clone(),
+                    if_exists: true,
+                    delete_topic: false,
+                    cascades: false,
+                };
+                let drop = Statement { kind, ..statement.clone() };
+                check(&drop).await?;
+                readers.push((name.text, drop));
+            }
+        }
+        for (name, drop) in readers {
+            boxed(self.run(&drop, None, None)).await?;
+            self.out
+                .send(Event::Notice(Notice::new(Code::ExistingData, format!("The drop cascades to view {name}."))))
+                .await?;
+        }
+        boxed(self.run(statement, None, None)).await
     }
 
     /// The current definitions that the client may see.

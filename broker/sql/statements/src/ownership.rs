@@ -51,7 +51,9 @@ pub(super) fn check_reads_others(catalog: &Catalog, statement: &Statement, actio
     let (name, has_only_own_topic) = match action {
         Action::DefineView { definition, replaces: true, .. } => (&definition.name, false),
         Action::Create { definition, plan, replaces: true, has_start_position: true, .. } if plan.output().is_table => {
-            (&definition.name, plan.sources().all(|source| source.topic == plan.output().topic))
+            let topic = &plan.output().topic;
+            let keeps_topic = catalog.definitions.get(&definition.name).is_some_and(|old| old.topic == *topic);
+            (&definition.name, keeps_topic && plan.sources().all(|source| source.topic == *topic))
         }
         _ => return Ok(()),
     };

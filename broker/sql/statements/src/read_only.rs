@@ -24,6 +24,7 @@ pub(super) fn only_reads(kind: &StatementKind) -> bool {
         | StatementKind::Assert(_)
         | StatementKind::AssertRow(_)
         | StatementKind::Print(_)
+        | StatementKind::Refresh(_)
         | StatementKind::Show(_)
         | StatementKind::ShowCreate { .. }
         | StatementKind::DescribeAll(_)
@@ -44,6 +45,7 @@ pub(super) fn only_reads(kind: &StatementKind) -> bool {
         | StatementKind::Resume(_)
         | StatementKind::AcceptLoss(_)
         | StatementKind::AddColumns { .. }
+        | StatementKind::Rename { .. }
         | StatementKind::Upgrade(_)
         | StatementKind::Drop { .. }
         | StatementKind::DropSavepoint { .. }

@@ -80,12 +80,7 @@ pub(super) async fn wait_for_topics(
     }
     let topics = topics.iter().filter_map(|name| image.topic(name));
     for entry in catalog.with_upstream(topics.flat_map(|topic| catalog.writers(topic.id)).collect()) {
-        let result = match &entry.error {
-            Some(error) => Err(Failure::new(ErrorKind::Conflict, error)),
-            None if entry.statement.paused => Err(Failure::new(ErrorKind::Conflict, "it is paused")),
-            None => Waiter { pipelines, entry, deadline }.wait_until_delivered(None).await,
-        };
-        if let Err(reason) = result {
+        if let Err(reason) = catch_up(pipelines, entry, deadline).await {
             let (pipeline, reason) = (&entry.statement.name, reason.to_string());
             let reason = reason.trim_end_matches('.');
             return out
@@ -97,6 +92,28 @@ pub(super) async fn wait_for_topics(
         }
     }
     Ok(())
+}
+
+/// Waits until a materialized view has the results of everything acknowledged before the call.
+pub(super) async fn refresh(pipelines: &Pipelines, name: &str, out: &EventSender) -> Result<(), ScriptError> {
+    let (catalog, deadline) = (pipelines.catalog(&pipelines.server.image()), Deadline::after(Duration::MAX));
+    for entry in catalog.with_upstream(vec![catalog.pipeline(name)?]) {
+        catch_up(pipelines, entry, deadline).await.map_err(|reason| {
+            Failure::new(
+                reason.kind(),
+                format!("{name} cannot catch up with pipeline {}: {reason}", entry.statement.name),
+            )
+        })?;
+    }
+    out.send(Event::Done(format!("{name} is up to date."))).await
+}
+
+async fn catch_up(pipelines: &Pipelines, entry: &CatalogEntry, deadline: Deadline) -> Result<(), Failure> {
+    match &entry.error {
+        Some(error) => Err(Failure::new(ErrorKind::Conflict, error)),
+        None if entry.statement.paused => Err(Failure::new(ErrorKind::Conflict, "it is paused")),
+        None => Waiter { pipelines, entry, deadline }.wait_until_delivered(None).await,
+    }
 }
 
 /// Waits until a pipeline has delivered the results of everything acknowledged before the call.
@@ -242,6 +259,10 @@ impl Waiter<'_> {
             let Some(lagging) = what_lags(&reports) else { return Ok(()) };
             if let Some(reason) = reports.iter().find_map(|report| report.status.stop_reason.as_ref()) {
                 return Err(Failure::new(ErrorKind::Conflict, format!("the pipeline has stopped: {reason}")));
+            }
+            let (image, awaited) = (self.pipelines.server.image(), &self.entry.statement);
+            if image.statement(&awaited.name).is_none_or(|it| it.number != awaited.number) {
+                return Err(Failure::new(ErrorKind::Retriable, "the pipeline was dropped or replaced"));
             }
             if Instant::now() > self.deadline.at {
                 let seconds = self.deadline.timeout.as_secs();

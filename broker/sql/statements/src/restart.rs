@@ -13,10 +13,9 @@ use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, records_from, tables};
 use leat_storage::GroupId;
 
 use super::create::CreateAs;
-use super::drop::{self, Removal};
 use super::topic_rows::{self, Row};
 use super::topics::{self, require};
-use super::{Failure, cleanup, ownership, stored};
+use super::{Failure, cleanup, drop, ownership, stored};
 
 /// What becomes of the rows of a replaced pipeline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,13 +31,14 @@ pub(super) struct Replaced<'a> {
     pub(super) rows: Rows,
     /// The partitions that its output gains.
     pub(super) added: Option<PartitionsAdded>,
-    removal: Removal,
+    /// What the client may see.
+    catalog: &'a Catalog,
 }
 
 impl<'a> Replaced<'a> {
     pub(super) async fn check(
         pipelines: &Pipelines,
-        catalog: &Catalog,
+        catalog: &'a Catalog,
         old: &'a CatalogEntry,
         new: &CreateAs,
     ) -> Result<Replaced<'a>, Failure> {
@@ -49,7 +49,7 @@ impl<'a> Replaced<'a> {
             true => Rows::Deleted,
             false => Rows::Kept,
         };
-        Ok(Replaced { old, rows, added: None, removal: drop::replaced(pipelines, catalog, old)? })
+        Ok(Replaced { old, rows, added: None, catalog })
     }
 
     /// Adds the removal to a transaction. Returns the rows that are then stale in the topic `output`.
@@ -64,9 +64,10 @@ impl<'a> Replaced<'a> {
             let message = format!("another statement has dropped or replaced {} meanwhile: try again", old.name);
             return Err(Failure::new(ErrorKind::Retriable, message));
         }
-        stored::add_all(pipelines, transaction, self.removal.records.clone())?;
+        let removal = drop::replaced(pipelines, self.catalog, self.old)?;
+        stored::add_all(pipelines, transaction, removal.records)?;
         if pipelines.server.config().delete_topic_enable {
-            topics::delete(transaction, &self.removal.internal_topics)?;
+            topics::delete(transaction, &removal.internal_topics)?;
         }
         let is_its_output = |topic: &&Arc<Topic>| old.topics.as_ref().is_some_and(|it| it.output == topic.id);
         let Some(topic) = image.topic(output).filter(is_its_output) else { return Ok(OutputCleanup::default()) };
@@ -85,7 +86,7 @@ impl<'a> Replaced<'a> {
         if let Some(added) = &self.added {
             transaction.push(Kind::PartitionsAdded(added.clone()).into())?;
         }
-        Ok(OutputCleanup { coordinator: pipelines.server.node_id, replaced: old.number, ..stale })
+        Ok(OutputCleanup { replaced: old.number, ..stale })
     }
 }
 

@@ -160,7 +160,12 @@ fn set_limits(server: &Server, image: &Image, record: &mut StatementStored) -> R
     });
     let awaits_upstream = image.level() >= leat_metadata::SQL_REVISION_LEVEL;
     let applies_each_partial = awaits_upstream && record.flush_rows == 1;
-    graph.limits = Limits { awaits_upstream, applies_each_partial, ..Limits::new(buffer_bytes, record_bytes) };
+    graph.limits = Limits {
+        awaits_upstream,
+        applies_each_partial,
+        defers_sessions: awaits_upstream,
+        ..Limits::new(buffer_bytes, record_bytes)
+    };
     record.plan = optimize::encode(&graph)?.into();
     Ok(())
 }

@@ -13,7 +13,7 @@ use leat_planner::compile::system::{Relation, SystemCatalog, is_system_name, lis
 use leat_planner::compile::{ClientInfo, DIALECT_SETTING, Definition, Dialect, JOINED_SUFFIX};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{Binding, Identifier, Statement, StatementKind};
-use leat_sql_catalog::view_topics;
+use leat_sql_catalog::{source_names, view_topics};
 use leat_sql_runtime::Catalog;
 use leat_storage::GroupId;
 use leat_values::value::Value;
@@ -118,8 +118,12 @@ fn relation_of(cx: Context<'_>, catalog: &Catalog, definition: &Definition) -> R
     }
     if definition.view.is_some() || definition.is_materialized_view {
         relation.can_insert = false;
-        relation.statement =
-            catalog.find(&definition.name).ok().map(|entry| leat_planner::sql::redact(&entry.statement.text));
+        let statement = catalog.find(&definition.name).ok().map(|entry| &entry.statement);
+        relation.statement = statement.map(|statement| leat_planner::sql::redact(&statement.text));
+        if let Some(statement) = statement.filter(|_| definition.is_materialized_view) {
+            let inputs = source_names(statement).into_iter().filter_map(|name| catalog.definitions.find(&name));
+            relation.inputs = BTreeSet::from_iter(inputs.map(|it| it.name.clone())).into_iter().collect();
+        }
     }
     relation
 }

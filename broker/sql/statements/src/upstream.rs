@@ -193,6 +193,10 @@ impl<'a> Upstream<'a> {
             ));
         }
         let is_visible = || self.visible.pipelines().any(|it| it.statement.number == number);
+        // It has replaced the pipeline since the statement began.
+        if !is_visible() && self.visible.pipelines().any(|it| it.statement.name == entry.statement.name) {
+            return Vec::new();
+        }
         if !notices.is_empty() && !is_visible() {
             return vec![HIDDEN_NOTICE];
         }

@@ -25,6 +25,7 @@ class Sizes:
     batch_records: int = 10_000_000
     file_rows: int = 3_000_000
     window_rows: int = 4_000_000
+    history_rows: tuple[int, int] = (100_000, 1_000_000)
     http_records: int = 1_000_000
     tiered_gb: float = 1.0
     # Records of 1 kB in a log that is compacted, in a load on one broker, and in a load on three.
@@ -60,7 +61,7 @@ class Sizes:
             file_rows=50_000, window_rows=100_000, http_records=50_000, tiered_gb=0.1, compacted_records=50_000, load_records=50_000,
             replicated_records=30_000, requests=10_000, latency_s=2, rounds=1, load_rounds=1, pattern_events=(2000, 30_000),
             lookup_rows=2000, lookup_s=1, connector_rows=1000, snapshot_rows=10_000, restart_partitions=(10, 50), heavy_sql_pairs=1,
-            cold_records=100_000, scrub_s=2, keyed_partitions=(10,), keyed_warm_up_s=1, keyed_s=2)
+            cold_records=100_000, scrub_s=2, keyed_partitions=(10,), keyed_warm_up_s=1, keyed_s=2, history_rows=(10_000, 100_000))
 
 
 @dataclass

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from ..cache import compat_cache, require
+from ..cache import compat_cache, require, virtualenv
 from ..compat.clients import go, npm_install
 from ..java import compile_classes, fetch_jars
 from ..workspace import COMPAT
@@ -22,8 +22,13 @@ TESTS = COMPAT / "postgres"
 TIMEOUT_S = 180
 
 
-def pytest(client: str) -> list[str]:
-    return [sys.executable, "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", str(TESTS / f"test_{client}.py")]
+def pytest(client: str, python: str = sys.executable) -> list[str]:
+    return [python, "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", str(TESTS / f"test_{client}.py")]
+
+
+def tool(name: str) -> list[str]:
+    """These are large, so they have their own environment."""
+    return pytest(name, str(virtualenv("postgres-tools", TESTS / "tools-requirements.txt")))
 
 
 def jdbc() -> list[str]:
@@ -42,6 +47,7 @@ CLIENTS: dict[str, Callable[[], list[str]]] = {
     "jdbc": jdbc,
     "pgx": lambda: [str(go("pgx", "pgx"))],
     "node-postgres": node_postgres,
+    **{name: partial(tool, name) for name in ("duckdb", "postgres_fdw", "ibis", "polars", "dbt")},
 }
 
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leat_authorizer::Caller;
 use leat_metadata::topics::NewTopic;
-use leat_metadata::{ATOMIC_REPLACEMENT_LEVEL, ApiError, Image, Kind, Record, RecordError};
+use leat_metadata::{ATOMIC_REPLACEMENT_LEVEL, ApiError, Image, Kind, OUTDATED_PLAN, Record, RecordError};
 use leat_protocol::{Str, Uuid};
 use serde_json::Value;
 
@@ -15,8 +15,8 @@ use crate::audit::{self, Changes};
 use crate::plan::Plan;
 use crate::{Admin, Error, MutationOptions, Result};
 
-/// How often a transaction is planned, if other brokers create its topics first.
-const ATTEMPTS_MAX: usize = 3;
+/// How often a transaction is planned, if other brokers change what it depends on.
+const ATTEMPTS_MAX: usize = 16;
 
 /// Metadata records, each planned with the image that the earlier ones lead to.
 #[derive(Debug)]
@@ -34,7 +34,9 @@ struct Step {
     operation: &'static str,
     names: Vec<Str>,
     partition_counts: Vec<Result<i32>>,
+    /// One for each of its records, from the one with this index on.
     changes: Vec<Value>,
+    first_record: usize,
 }
 
 impl<'a> Admin<'a> {
@@ -57,17 +59,22 @@ impl<'a> Admin<'a> {
                 let Transaction { records, steps, image, .. } = transaction;
                 let is_atomic = image.level() >= ATOMIC_REPLACEMENT_LEVEL;
                 let records = records.into_iter().filter(|_| result.is_ok());
-                (records.map(|record| Record { is_atomic, ..record }).collect(), (result, steps, is_atomic))
+                (records.map(|record| Record { is_atomic, ..record }).collect(), (result, steps))
             });
-            let (committed, (result, steps, is_atomic)) = planned.await;
+            let (committed, (result, steps)) = planned.await;
             let rejection = committed.iter().flatten().find_map(|outcome| outcome.as_ref().err()).cloned();
-            if is_atomic && matches!(rejection, Some(RecordError::TopicExists(_))) && attempts < ATTEMPTS_MAX {
+            for step in steps {
+                let mut outcomes =
+                    committed.iter().flat_map(|all| all.iter().skip(step.first_record).take(step.changes.len()));
+                if step.has_failed() || (result.is_ok() && outcomes.all(|outcome| outcome.is_ok())) {
+                    self.complete(caller, step, committed.is_ok().then_some(leader_timeout)).await;
+                }
+            }
+            let is_outdated = matches!(rejection, Some(RecordError::TopicExists(_) | RecordError::UnknownTopic(_)))
+                || rejection == Some(OUTDATED_PLAN);
+            if is_outdated && attempts < ATTEMPTS_MAX {
                 attempts += 1;
                 continue;
-            }
-            let has_effect = result.is_ok() && !(is_atomic && rejection.is_some());
-            for step in steps.into_iter().filter(|step| has_effect || step.has_failed()) {
-                self.complete(caller, step, committed.is_ok().then_some(leader_timeout)).await;
             }
             let result = result?;
             committed?;
@@ -103,6 +110,12 @@ impl Transaction<'_> {
 
     /// Adds a record that the caller has authorized.
     pub fn push(&mut self, record: Record) -> std::result::Result<(), RecordError> {
+        let record = match record.kind {
+            Some(drop @ Kind::StatementDropped(_)) if self.image.level() >= ATOMIC_REPLACEMENT_LEVEL => {
+                self.image.conditional(drop)
+            }
+            _ => record,
+        };
         Arc::make_mut(&mut self.image).apply(&record)?;
         self.records.push(record);
         Ok(())
@@ -137,7 +150,13 @@ impl Transaction<'_> {
         names: Vec<Str>,
         plan: Plan<T>,
     ) -> std::result::Result<(), (Str, Error)> {
-        let mut step = Step { operation, names, partition_counts: Vec::new(), changes: Vec::new() };
+        let mut step = Step {
+            operation,
+            names,
+            partition_counts: Vec::new(),
+            changes: Vec::new(),
+            first_record: self.records.len(),
+        };
         let mut failure = None;
         match plan.into_records() {
             Err((index, error)) => failure = Some((step.names[index].clone(), error)),

@@ -1,5 +1,7 @@
 //! Records about savepoints.
 
+use std::collections::BTreeMap;
+
 use prost::Message;
 
 /// A savepoint of a pipeline is being taken.
@@ -26,7 +28,7 @@ pub struct SavepointStarted {
 }
 
 /// One stage has saved its part of a savepoint.
-#[derive(Clone, Copy, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message)]
 pub struct SavepointSaved {
     /// The savepoint's number.
     #[prost(uint64, tag = "1")]
@@ -46,6 +48,17 @@ pub struct SavepointSaved {
     /// The attempt whose records in the topic are valid.
     #[prost(uint64, tag = "6")]
     pub attempt: u64,
+    /// From feature level 6.
+    #[prost(message, optional, tag = "7")]
+    pub output: Option<OutputSequences>,
+}
+
+/// How far a task has written its pipeline's output.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct OutputSequences {
+    /// For each partition that it has written to, the sequence number of its next record.
+    #[prost(btree_map = "int32, uint32", tag = "1")]
+    pub next: BTreeMap<i32, u32>,
 }
 
 /// One stage has restored its part of a savepoint.

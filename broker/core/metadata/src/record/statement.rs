@@ -69,6 +69,9 @@ pub struct StatementStored {
     /// See [`crate::Statement::cleanup`]. From feature level 6.
     #[prost(message, optional, tag = "23")]
     pub cleanup: Option<OutputCleanup>,
+    /// If not empty, the view with this name and the number `view` is renamed. From feature level 6.
+    #[prost(string, tag = "24")]
+    pub previous_name: String,
 }
 
 /// The stale rows in the output of a pipeline that has replaced another.
@@ -89,6 +92,9 @@ pub struct OutputCleanup {
     /// So are the results that are not in the partition of their key.
     #[prost(bool, tag = "5")]
     pub deletes_misplaced: bool,
+    /// The rows that have changed since the pipeline's savepoint get their values of then.
+    #[prost(bool, tag = "6")]
+    pub rolls_back: bool,
 }
 
 /// The [`OutputCleanup`] of a pipeline is complete. From feature level 6.

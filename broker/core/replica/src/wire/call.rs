@@ -374,6 +374,9 @@ pub struct RecordsRequest {
     /// body is one batch or empty, and its index is 1 if the partition has no other records.
     #[prost(uint32, tag = "3")]
     pub sample_bytes: u32,
+    /// Asks for no records, but for the offset before which the log is compacted. From feature level 6.
+    #[prost(bool, tag = "4")]
+    pub is_for_clean_end: bool,
 }
 
 /// A batch of a pipeline's output records, with sequence numbers. The reply's `index` is 0 if the

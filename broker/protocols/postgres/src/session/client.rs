@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use leat_values::SqlState;
 use pgwire::messages::PgWireFrontendMessage as Message;
 use tokio::time::{Instant, sleep_until};
@@ -62,6 +63,31 @@ impl<'a> Client<'a> {
                 }
                 () = self.cancel.requested(), if !is_canceled => {}
             }
+        }
+    }
+
+    /// Waits for the next data of a `COPY FROM`; `None` at its end.
+    pub(super) async fn read_copy_data(&mut self) -> Result<Option<Bytes>> {
+        self.flush().await?;
+        loop {
+            self.proceed().await?;
+            let message = tokio::select! {
+                biased;
+                message = self.socket.read() => message,
+                error = interruption(&self.cancel, self.deadline) => return Err(error),
+            };
+            return match message {
+                Ok(Message::CopyData(message)) => Ok(Some(message.data)),
+                Ok(Message::CopyDone(_)) => Ok(None),
+                // A driver sends these before it knows that the statement is a COPY.
+                Ok(Message::Flush(_) | Message::Sync(_)) => continue,
+                Ok(Message::CopyFail(failure)) => {
+                    Err(Error::new(SqlState::QUERY_CANCELED, format!("COPY from stdin failed: {}", failure.message)))
+                }
+                Ok(Message::Terminate(_)) | Err(ReadError::Closed) => Err(self.disconnected()),
+                Ok(_) => Err(Error::new(SqlState::PROTOCOL_VIOLATION, "unexpected message during COPY from stdin")),
+                Err(ReadError::Invalid { failure, .. }) => Err(failure.into()),
+            };
         }
     }
 

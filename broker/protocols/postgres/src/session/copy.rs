@@ -16,7 +16,7 @@ use super::rows::Sink;
 use crate::encoding::{Format, Style, encode};
 
 /// The signature, the flags and the length of the extension.
-const BINARY_HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
+pub(super) const BINARY_HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CopyFormat {

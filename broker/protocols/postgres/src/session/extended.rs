@@ -114,7 +114,7 @@ impl Session<'_> {
 }
 
 /// The most elements that an array parameter can have.
-fn elements_max(bytes: &[u8], format: Format) -> usize {
+pub(super) fn elements_max(bytes: &[u8], format: Format) -> usize {
     match format {
         Format::Text => bytes.split(|byte| *byte == b',' || byte.is_ascii_whitespace()).count(),
         Format::Binary => bytes.len() / size_of::<i32>(),

@@ -10,6 +10,8 @@
 mod client;
 mod command;
 mod copy;
+mod copy_from;
+mod copy_reader;
 mod cursor;
 mod error;
 mod extended;
@@ -144,7 +146,7 @@ impl Session<'_> {
             Ok(Message::Close(close)) => self.close(close),
             Ok(Message::Sync(_)) => self.sync().await,
             Ok(Message::Flush(_)) => return true,
-            // A client may send these before it has seen that its COPY FROM was refused.
+            // A client may send these before it has seen that its COPY FROM has failed.
             Ok(Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_)) => Ok(()),
             Ok(_) => {
                 self.client.socket.fatal(SqlState::PROTOCOL_VIOLATION, "unexpected message after authentication").await;

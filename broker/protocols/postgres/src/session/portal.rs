@@ -156,6 +156,9 @@ impl Session<'_> {
             Command::Show(name) => return self.settings.show(name.as_deref()).map(State::Rows),
             Command::Fetch { name, direction, is_move } => return self.fetch(name, *direction, *is_move).await,
             Command::Copy { options, .. } => return self.copy(prepared.statement()?, values, options).await,
+            Command::CopyFrom { relation, columns, options } => {
+                return self.copy_from(relation, columns, options).await;
+            }
             Command::Execute { name, .. } => {
                 let (statement, values) = self.resolve(name, prepared, values).await?;
                 return self.start(&statement, values).await.map(State::Rows);

@@ -105,6 +105,11 @@ impl Session<'_> {
             Kind::Setting => self.settings.adopt(&self.connection, &self.memory)?,
             _ => {}
         }
+        // Tools that create a materialized view in a block expect its rows afterwards.
+        if let Some(text) = statement.refresh_text().filter(|_| self.transaction.is_block()) {
+            let refresh = self.compile_derived(text).await?;
+            Box::pin(self.first_row(&refresh, Vec::new())).await?;
+        }
         Ok(rows)
     }
 

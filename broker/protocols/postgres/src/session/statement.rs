@@ -127,6 +127,11 @@ impl Session<'_> {
         result.map_err(|failure| locate(failure, text, sql))
     }
 
+    /// Prepares a statement that the client has not written.
+    pub(super) async fn compile_derived(&mut self, text: String) -> Result<Rc<Statement>> {
+        self.compile("", &Sql::Derived(text), &[]).await
+    }
+
     /// Finds a syntax error in any statement of a text, before the first one changes something.
     pub(super) async fn check_syntax(&mut self, text: &str) -> Result<()> {
         for range in split(text) {

@@ -116,6 +116,13 @@ impl Operator {
         (snapshot.pipeline, snapshot.stage) == (self.role.pipeline.number, self.role.stage)
     }
 
+    /// The next sequence number for each partition of the output that the task has written to.
+    pub fn output_sequences(&self) -> BTreeMap<i32, u32> {
+        let of_output =
+            |(target, next): (&Target, &u32)| if let Target::Output(it) = target { Some((*it, *next)) } else { None };
+        self.next_sequences.iter().filter_map(of_output).collect()
+    }
+
     /// The output channel to each target, with its next sequence number.
     pub(super) fn channels(&self) -> BTreeMap<Target, OutputChannel> {
         let to_channel = |(&target, &next_sequence): (&Target, &u32)| {

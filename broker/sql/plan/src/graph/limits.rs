@@ -35,6 +35,10 @@ pub struct Limits {
     /// A lowered graph emits a result for each partial aggregate, also if one log entry has several. From feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub applies_each_partial: bool,
+    /// With [`Limits::defers_final_windows`], a row within a session is due only when that session is, and not at its own
+    /// time. From feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub defers_sessions: bool,
 }
 
 impl Limits {
@@ -58,6 +62,7 @@ impl Limits {
             flushes_before_transactions: true,
             awaits_upstream: false,
             applies_each_partial: false,
+            defers_sessions: true,
         }
     }
 

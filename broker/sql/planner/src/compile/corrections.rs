@@ -157,6 +157,8 @@ pub struct Corrections {
     pub rounds_intervals: bool,
     /// A batch query can call `RANDOM()`.
     pub has_random: bool,
+    /// Java's time patterns can format weeks.
+    pub formats_weeks: bool,
     /// The name of a built-in function can be quoted.
     pub has_quoted_calls: bool,
     /// Flink's setting for the idle timeout applies.
@@ -253,6 +255,7 @@ impl Corrections {
             rounds_to_scale: revision >= 1,
             rounds_intervals: revision >= 1,
             has_random: revision >= 1,
+            formats_weeks: revision >= 1,
             has_quoted_calls: revision >= 1,
             has_idle_setting: revision >= 1,
             inner_joins_late_rows: revision >= 1,

@@ -225,6 +225,8 @@ pub enum Action {
     Show(Show),
     /// Show the statement that created a stream, table or pipeline.
     ShowCreate(String),
+    /// Wait until a materialized view has caught up.
+    Refresh(String),
     /// List all streams or tables, and describe each.
     DescribeAll(Show),
     /// Describe a function.

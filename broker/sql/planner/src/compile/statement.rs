@@ -207,22 +207,23 @@ fn compile_kind(
         StatementKind::Resume(name) => Action::Resume(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::AcceptLoss(name) => Action::AcceptLoss(catalog_name(name, catalog)),
         // A broker compiles the result of `sql::add_columns` instead.
-        StatementKind::AddColumns { name, .. } => return Err(Error::at(name.at, "ALTER needs a stored statement")),
+        StatementKind::AddColumns { name, .. } | StatementKind::Rename { name, .. } => {
+            return Err(Error::at(name.at, "ALTER needs a stored statement"));
+        }
         StatementKind::Connector(statement) => super::connector::compile(statement, catalog)?,
+        StatementKind::Refresh(name) => {
+            check_is_materialized(name, catalog)?;
+            Action::Refresh(resolve_source(name, catalog)?.name.clone())
+        }
         StatementKind::Upgrade(name) => Action::Upgrade(catalog_name(name, catalog)),
         StatementKind::Terminate(name) => Action::Terminate(name.as_ref().map(|name| catalog_name(name, catalog))),
-        StatementKind::Drop { kind, name, if_exists, delete_topic } => {
+        StatementKind::Drop { kind, name, if_exists, delete_topic, .. } => {
             let is_missing = !catalog.has_statement(name) && *kind != ObjectKind::Pipeline;
             if is_missing && !if_exists {
                 resolve_source(name, catalog)?;
             }
-            if *kind == ObjectKind::MaterializedView && catalog.find(name).is_some_and(|it| !it.is_materialized_view) {
-                let error = Error::of(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    name.at,
-                    format!("'{}' is not a materialized view", name.text),
-                );
-                return Err(error.expected("DROP TABLE, STREAM or VIEW"));
+            if *kind == ObjectKind::MaterializedView {
+                check_is_materialized(name, catalog).map_err(|error| error.expected("DROP TABLE, STREAM or VIEW"))?;
             }
             check_dropped_name(name, catalog)?;
             let delete_topic = *delete_topic
@@ -244,6 +245,17 @@ fn compile_kind(
         }
     };
     Ok(Compiled { action, notices })
+}
+
+fn check_is_materialized(name: &Identifier, catalog: &Catalog) -> Result<(), Error> {
+    if catalog.find(name).is_some_and(|it| !it.is_materialized_view) {
+        return Err(Error::of(
+            SqlState::WRONG_OBJECT_TYPE,
+            name.at,
+            format!("'{}' is not a materialized view", name.text),
+        ));
+    }
+    Ok(())
 }
 
 /// In the postgresql dialect, fails if an unquoted name would prefer a table to the one in lower case.

@@ -1,4 +1,4 @@
-//! `ALTER STREAM | TABLE name ADD ...`, in the syntax of ksqlDB and of Flink.
+//! `ALTER STREAM | TABLE name ADD ...`, in the syntax of ksqlDB and of Flink, and `ALTER VIEW name RENAME TO ...`.
 
 use sqlparser::tokenizer::Token;
 
@@ -8,8 +8,15 @@ use super::{ColumnOrigin, Error, Statement, StatementKind, Types, create, parse_
 
 /// Parses what follows `ALTER`.
 pub(super) fn parse(cursor: &mut Cursor<'_>, script: &str, lines: &LineIndex) -> Result<StatementKind, Error> {
-    cursor.expect_one_of(&["STREAM", "TABLE"])?;
+    let is_view =
+        cursor.consume(&["MATERIALIZED", "VIEW"]) || cursor.expect_one_of(&["STREAM", "TABLE", "VIEW"])? == "VIEW";
     let (name, mut columns) = (cursor.expect_relation_name("the name of the stream or table")?, Vec::new());
+    // PostgreSQL also renames a view with ALTER TABLE.
+    if is_view || cursor.peek_keywords(&["RENAME"]) {
+        cursor.expect_word("RENAME")?;
+        cursor.expect_word("TO")?;
+        return Ok(StatementKind::Rename { name, to: cursor.expect_identifier("the new name")? });
+    }
     cursor.expect_word("ADD")?;
     let is_list = cursor.consume_token(&Token::LParen);
     loop {

@@ -29,6 +29,7 @@ mod operators;
 mod parameters;
 mod predicates;
 mod query;
+mod rename;
 mod render;
 mod row_pattern;
 mod schema;
@@ -38,6 +39,7 @@ mod select;
 mod show;
 mod statement;
 mod synonyms;
+mod temporary;
 mod types;
 mod values;
 mod variables;
@@ -66,6 +68,7 @@ pub use query::{
     AsOf, CommonTable, FromClause, Join, NamedShapes, Query, SetOperation, SetOperator, TableKind, TableReference,
     WindowClause, Within,
 };
+pub use rename::with_renamed;
 pub(crate) use render::with_columns;
 pub use render::{column_text, options_text, quote_identifier, with_options, with_physical_columns};
 pub(crate) use row_pattern::variable_name;

@@ -15,15 +15,20 @@ impl StatementKind {
 
     /// The names whose columns the statement needs, without those that its `WITH` clauses define.
     pub fn source_names(&self) -> Vec<&Identifier> {
-        self.collect_names(NameCollector::default())
+        self.collect(NameCollector::default()).names
     }
 
     /// Like [`StatementKind::source_names`], without the names in common tables that nothing reads.
     pub fn used_source_names(&self) -> Vec<&Identifier> {
-        self.collect_names(NameCollector { skips_unused: true, ..NameCollector::default() })
+        self.collect(NameCollector { skips_unused: true, ..NameCollector::default() }).names
     }
 
-    fn collect_names<'a>(&'a self, mut collector: NameCollector<'a>) -> Vec<&'a Identifier> {
+    /// The tables in `FROM` that have one of the [`StatementKind::source_names`].
+    pub(super) fn named_tables(&self) -> Vec<(&Identifier, &TableReference)> {
+        self.collect(NameCollector::default()).tables
+    }
+
+    fn collect<'a>(&'a self, mut collector: NameCollector<'a>) -> NameCollector<'a> {
         match self {
             StatementKind::Select(query) => collector.query(query),
             StatementKind::CreateAs(create) => collector.query(&create.query),
@@ -34,12 +39,13 @@ impl StatementKind {
             StatementKind::InsertValues { into: name, .. }
             | StatementKind::CreateIndex { table: name, .. }
             | StatementKind::Describe { name, .. }
+            | StatementKind::Refresh(name)
             | StatementKind::ShowCreate { name, is_stream: true } => collector.names.push(name),
             StatementKind::AssertRow(assert) => collector.names.push(&assert.source),
-            StatementKind::Explain(statement) => return statement.kind.collect_names(collector),
+            StatementKind::Explain(statement) => return statement.kind.collect(collector),
             _ => {}
         }
-        collector.names
+        collector
     }
 }
 
@@ -62,6 +68,7 @@ impl Query {
 #[derive(Default)]
 struct NameCollector<'a> {
     names: Vec<&'a Identifier>,
+    tables: Vec<(&'a Identifier, &'a TableReference)>,
     exprs: Vec<&'a Expr>,
     /// The common tables that are in scope, each with the names that count once it is read.
     common_tables: Vec<(&'a Identifier, Vec<&'a Identifier>)>,
@@ -114,7 +121,10 @@ impl<'a> NameCollector<'a> {
                 let tables = self.common_tables.iter().filter(|(common, _)| name.matches(&common.text));
                 self.names.extend(tables.flat_map(|(_, names)| names.iter().copied()));
             }
-            TableKind::Named(name, _) => self.names.push(name),
+            TableKind::Named(name, _) => {
+                self.names.push(name);
+                self.tables.push((name, table));
+            }
             TableKind::Subquery(subquery) | TableKind::Lateral(subquery) => self.operand(subquery, query),
             TableKind::Window(input, _) => self.table(input, query),
             TableKind::MatchRecognize(input, clause) => {

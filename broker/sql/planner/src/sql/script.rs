@@ -245,9 +245,11 @@ fn parse_statement(cursor: &mut Cursor<'_>, script: &Arc<str>, lines: &LineIndex
             Error::unsupported(at, format!("{word} is not supported, because a topic is append-only")).expected(remedy)
         );
     }
-    if cursor.peek_keywords(&["REFRESH"]) {
-        let error = Error::at(at, "a materialized view follows its sources continuously, so it needs no REFRESH");
-        return Err(error.expected("a SELECT from it; CREATE OR REPLACE MATERIALIZED VIEW computes it anew"));
+    if cursor.consume(&["REFRESH", "MATERIALIZED", "VIEW"]) {
+        cursor.consume(&["CONCURRENTLY"]);
+        let name = cursor.expect_relation_name("the name of a materialized view")?;
+        cursor.consume(&["WITH", "DATA"]);
+        return cursor.finish().map(|()| StatementKind::Refresh(name));
     }
     if let Some(statement) = super::function::parse(cursor, script, lines)? {
         return cursor.finish().map(|()| StatementKind::Function(statement));
@@ -382,7 +384,6 @@ fn drop_statement(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
     let if_exists = cursor.consume(&["IF", "EXISTS"]);
     let name = cursor.expect_relation_name("a name")?;
     let delete_topic = cursor.consume(&["DELETE", "TOPIC"]);
-    // With either, the statement fails if others depend on the object.
-    let _ = cursor.consume(&["RESTRICT"]) || cursor.consume(&["CASCADE"]);
-    Ok(StatementKind::Drop { kind, name, if_exists, delete_topic })
+    let cascades = !cursor.consume(&["RESTRICT"]) && cursor.consume(&["CASCADE"]);
+    Ok(StatementKind::Drop { kind, name, if_exists, delete_topic, cascades })
 }

@@ -187,7 +187,18 @@ pub enum StatementKind {
         if_exists: bool,
         /// Also delete its topic.
         delete_topic: bool,
+        /// `CASCADE`: also drop the views that read it.
+        cascades: bool,
     },
+    /// `ALTER VIEW name RENAME TO new_name`.
+    Rename {
+        /// The view.
+        name: Identifier,
+        /// Its new name.
+        to: Identifier,
+    },
+    /// `REFRESH MATERIALIZED VIEW name`, which waits until the view has caught up.
+    Refresh(Identifier),
     /// `DROP SAVEPOINT [IF EXISTS] 'name'`.
     DropSavepoint {
         /// Its name.

@@ -6,8 +6,8 @@ use leat_plan::JOINED_SUFFIX;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leat_metadata::record::SavepointSaved;
-use leat_metadata::{Image, Kind, Record, Savepoint, StagePartition};
+use leat_metadata::record::{OutputSequences, SavepointSaved};
+use leat_metadata::{ATOMIC_REPLACEMENT_LEVEL, Image, Kind, Record, Savepoint, StagePartition};
 use leat_protocol::Uuid;
 
 use super::{ActiveTask, Pace, Task, TaskExit};
@@ -82,12 +82,14 @@ impl ActiveTask<'_> {
         };
         // The next stages need the barriers while this one saves its state.
         self.channels.values().for_each(|channel| channel.set_linger(false));
+        let output = OutputSequences { next: self.operator.output_sequences() };
+        let output = (image.level() >= ATOMIC_REPLACEMENT_LEVEL).then_some(output);
         let (pace, start) =
             (self.work_pace(), move |operator: &mut Operator| operator.start_savepoint(savepoint_number));
         let started = task.work(&mut self.operator, pace, start).await.flatten()?;
         let Some((position, writer)) = started else { return Ok(()) };
         let (task, savepoint) = (task.clone(), savepoint.clone());
-        self.exports.push(async move { task.export_savepoint_part(&savepoint, position, writer).await });
+        self.exports.push(async move { task.export_savepoint_part(&savepoint, position, output, writer).await });
         Ok(())
     }
 }
@@ -98,6 +100,7 @@ impl Task {
         &self,
         savepoint: &Savepoint,
         StatePosition { last_index, next_offset }: StatePosition,
+        output: Option<OutputSequences>,
         writer: StateWriter,
     ) -> Result<(), TaskExit> {
         let attempt = Uuid::new_v4().as_u64_pair().0;
@@ -111,6 +114,7 @@ impl Task {
                     entry: last_index,
                     next_offset,
                     attempt,
+                    output,
                 };
                 let committed = self.server.commit_records(vec![Record::from(Kind::SavepointSaved(saved))]).await;
                 committed.map(drop).map_err(crate::Error::Api)

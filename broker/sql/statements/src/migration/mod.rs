@@ -9,7 +9,7 @@ mod rows;
 use std::time::{Duration, Instant};
 
 use leat_admin::Caller;
-use leat_metadata::record::{PartitionsAdded, SavepointRestored, StatementStored};
+use leat_metadata::record::{PartitionsAdded, ReasonCode, SavepointRestored, StatementStored};
 use leat_metadata::{ErrorKind, Image, Kind, OUTPUT_RESTORE, Savepoint};
 use leat_node::clock::now_ms;
 use leat_plan::PhysicalPlan;
@@ -19,7 +19,7 @@ use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::{AuthContext, authorize_statement};
 use leat_sql_runtime::{CatalogEntry, PipelineState, Pipelines, boundary, has_fault};
 
-pub(super) use self::rescale::added_partitions;
+pub(super) use self::rescale::{added_partitions, updates_rows};
 use super::pipeline_topics::{self, TopicOptions};
 use super::stored::{StoredStatement, commit, has_cuts};
 use super::{Failure, boxed, cleanup, control, savepoint, topics};
@@ -199,7 +199,7 @@ pub(super) async fn recover(pipelines: &Pipelines) {
                 tracing::warn!(pipeline = savepoint.pipeline.name, %reason, "could not finish a migration; trying again");
             }
         }
-        let cleanups = image.statements().filter(|it| it.pause_reason.is_none());
+        let cleanups = image.statements().filter(|it| it.pause_cause != Some(ReasonCode::MigrationFenced.into()));
         for pipeline in cleanups.filter(|it| it.cleanup.as_ref().is_some_and(|it| is_abandoned(it.coordinator))) {
             if let Err(reason) = boxed(cleanup::finish(pipelines, &pipeline.name)).await {
                 tracing::warn!(pipeline = pipeline.name, %reason, "could not delete the old rows of a table; trying again");

@@ -108,7 +108,7 @@ pub(super) fn hashed_key_fields(graph: &Graph) -> Option<Vec<usize>> {
 }
 
 /// Whether a later result can replace or delete a row of the output.
-pub(super) fn updates_rows(graph: &Graph) -> bool {
+pub(crate) fn updates_rows(graph: &Graph) -> bool {
     let is_changing = graph.changing().contains(&true);
     graph.sink().is_some_and(|sink| sink.output.is_table && (is_changing || sink.is_final.is_none()))
 }

@@ -98,12 +98,19 @@ impl Statement {
         match &self.parsed[0].kind {
             StatementKind::Define(define) => !define.or_replace,
             StatementKind::CreateAs(create) => !create.or_replace || create.is_view || create.is_materialized_view,
-            StatementKind::CreateIndex { .. } | StatementKind::CreateType { .. } => true,
+            StatementKind::CreateIndex { .. } | StatementKind::CreateType { .. } | StatementKind::Rename { .. } => true,
             StatementKind::Drop { kind: ObjectKind::View | ObjectKind::MaterializedView, delete_topic, .. } => {
                 !delete_topic
             }
             _ => false,
         }
+    }
+
+    /// If it creates a materialized view, the statement that waits until that is filled.
+    pub fn refresh_text(&self) -> Option<String> {
+        let StatementKind::CreateAs(create) = &self.parsed[0].kind else { return None };
+        let name = if create.name.quoted { sql::quote_identifier(&create.name.text) } else { create.name.text.clone() };
+        create.is_materialized_view.then(|| format!("REFRESH MATERIALIZED VIEW public.{name}"))
     }
 
     /// PostgreSQL's command tag, without a count of rows.
@@ -131,6 +138,8 @@ impl Statement {
             Is::Connector(it) => it.tag(),
             Is::Function(it) => it.tag(),
             Is::AddColumns { .. } => "ALTER TABLE",
+            Is::Rename { .. } => "ALTER VIEW",
+            Is::Refresh(_) => "REFRESH MATERIALIZED VIEW",
             Is::Drop { kind: ObjectKind::Stream, .. } => "DROP STREAM",
             Is::Drop { kind: ObjectKind::Table, .. } => "DROP TABLE",
             Is::Drop { kind: ObjectKind::View, .. } => "DROP VIEW",

@@ -101,6 +101,16 @@ def windows(results: Results) -> Iterator[Table]:
     yield Table("tumbling, CPU s per million rows", rows, "this format", "JSON")
 
 
+def history(results: Results) -> Iterator[Table]:
+    def rows(first: str, second: str) -> list[Row]:
+        return [results.row(query, first, second, "cpu_ms") for query in results.figures]
+
+    yield Table("CPU ms per query", rows("leat long", "leat short"), "long history", "short history")
+    yield Table("CPU ms, long history", rows("leat long first", "leat long"), "the first query", "later ones")
+    for peer in results.with_baseline():
+        yield Table("CPU ms per query, long history", rows(f"{peer} long", "leat long"), results.title(peer))
+
+
 def join(results: Results) -> Iterator[Table]:
     spills, fits = (results.cell("leat", run, "cpu_s_per_million") for run in ("spills", "fits"))
     yield Table("CPU s per million events", [Row("two streams", spills, fits)], "a tenth of the state fits", "all of it fits")

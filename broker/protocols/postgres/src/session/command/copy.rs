@@ -16,10 +16,40 @@ const OPTIONS: [&str; 8] = ["FORMAT", "DELIMITER", "NULL", "HEADER", "QUOTE", "E
 type Options = BTreeMap<&'static str, Vec<String>>;
 
 pub(super) fn parse(lexer: &mut Lexer<'_>) -> Result<Command> {
-    let query = source(lexer)?;
-    if lexer.is_next("FROM") {
-        return Err(unsupported("COPY FROM", "Use INSERT, or load a file with `leat load`."));
+    if lexer.consume("(") {
+        let query = Sql::Written(lexer.skip_to(&[")"])?);
+        lexer.expect(")")?;
+        return copy_to(lexer, query);
     }
+    let (relation, mut columns) = (written(lexer, |lexer| lexer.list(".", Lexer::name).map(drop))?, Vec::new());
+    if lexer.consume("(") {
+        columns = lexer.list(",", |lexer| written(lexer, |lexer| lexer.name().map(drop)))?;
+        lexer.expect(")")?;
+    }
+    if !lexer.consume("FROM") {
+        let columns = if columns.is_empty() { "*".to_owned() } else { columns.join(",") };
+        return copy_to(lexer, Sql::Derived(format!("SELECT {columns} FROM {relation}")));
+    }
+    if !lexer.consume("STDIN") {
+        return Err(unsupported(
+            "COPY from a file or program of the broker",
+            "Use COPY ... FROM STDIN, or \\copy in psql.",
+        ));
+    }
+    let options = options(lexer)?;
+    if options.quoted_columns.is_some() {
+        return Err(unsupported("FORCE_QUOTE in COPY FROM", "Leave it out."));
+    }
+    Ok(Command::CopyFrom { relation, columns, options })
+}
+
+/// The text that `skip` advances past.
+fn written(lexer: &mut Lexer<'_>, skip: impl FnOnce(&mut Lexer<'_>) -> Result<()>) -> Result<String> {
+    let start = lexer.position;
+    skip(lexer).map(|()| lexer.text[start..lexer.position].to_owned())
+}
+
+fn copy_to(lexer: &mut Lexer<'_>, query: Sql) -> Result<Command> {
     lexer.expect("TO")?;
     if !lexer.consume("STDOUT") {
         return Err(unsupported(
@@ -27,6 +57,10 @@ pub(super) fn parse(lexer: &mut Lexer<'_>) -> Result<Command> {
             "Use COPY ... TO STDOUT, or \\copy in psql.",
         ));
     }
+    Ok(Command::Copy { query, options: options(lexer)? })
+}
+
+fn options(lexer: &mut Lexer<'_>) -> Result<Box<CopyOptions>> {
     lexer.consume("WITH");
     let mut options = Options::new();
     let mut add = |(name, values): (&'static str, Vec<String>)| match options.insert(name, values) {
@@ -41,24 +75,7 @@ pub(super) fn parse(lexer: &mut Lexer<'_>) -> Result<Command> {
             add(older_option(lexer)?)?;
         }
     }
-    Ok(Command::Copy { query, options: Box::new(validate(&options)?) })
-}
-
-fn source(lexer: &mut Lexer<'_>) -> Result<Sql> {
-    let (text, start) = (lexer.text, lexer.position);
-    if lexer.consume("(") {
-        let query = lexer.skip_to(&[")"])?;
-        return lexer.expect(")").map(|()| Sql::Written(query));
-    }
-    lexer.list(".", Lexer::name)?;
-    let (relation, mut columns) = (&text[start..lexer.position], "*");
-    if lexer.consume("(") {
-        let start = lexer.position;
-        lexer.list(",", Lexer::name)?;
-        columns = &text[start..lexer.position];
-        lexer.expect(")")?;
-    }
-    Ok(Sql::Derived(format!("SELECT {columns} FROM {relation}")))
+    validate(&options).map(Box::new)
 }
 
 fn option(lexer: &mut Lexer<'_>) -> Result<(&'static str, Vec<String>)> {

@@ -74,6 +74,12 @@ pub(super) enum Command {
         query: Sql,
         options: Box<CopyOptions>,
     },
+    /// The relation and its columns are as written. Without columns, the rows have all.
+    CopyFrom {
+        relation: String,
+        columns: Vec<String>,
+        options: Box<CopyOptions>,
+    },
 }
 
 /// A statement for the planner.

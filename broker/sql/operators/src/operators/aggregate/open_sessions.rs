@@ -43,8 +43,9 @@ impl OpenSessions {
         self.bytes
     }
 
-    /// Adds the session that a row would form alone. Returns false if the row is late: neither that
-    /// session nor one that it touches ends after `closed_until`. Closed sessions that end after
+    /// Adds the session that a row would form alone. Returns `None` if the row is late: neither that
+    /// session nor one that it touches ends after `closed_until`. Otherwise returns the earliest end of a
+    /// session that the row can affect, whichever rows other partitions add. Closed sessions that end after
     /// `pruned_until` are kept.
     pub(super) fn add(
         &mut self,
@@ -53,7 +54,8 @@ impl OpenSessions {
         mut session: Span,
         closed_until: i64,
         pruned_until: i64,
-    ) -> Result<bool, StageError> {
+    ) -> Result<Option<i64>, StageError> {
+        let mut first_end = session.start;
         while let Some(other) = self.spilled.first(state, key, session.start.max(closed_until.saturating_add(1)))?
             && other.start <= session.end
         {
@@ -65,7 +67,10 @@ impl OpenSessions {
                 let first = sessions.partition_point(|other| other.end < session.start || other.end <= closed_until);
                 let count = sessions[first..].iter().take_while(|other| other.start <= session.end).count();
                 if count == 0 && session.end <= closed_until {
-                    return Ok(false);
+                    return Ok(None);
+                }
+                if count > 0 && sessions[first].start <= first_end {
+                    first_end = first_end.max(sessions[first].end);
                 }
                 if count == 1 {
                     sessions[first] = union(sessions[first], session);
@@ -75,7 +80,7 @@ impl OpenSessions {
                 }
                 self.bytes = self.bytes + size(key) - count * size(key);
             }
-            None if session.end <= closed_until => return Ok(false),
+            None if session.end <= closed_until => return Ok(None),
             None => {
                 self.keys.insert(key.into(), vec![session]);
                 self.bytes += size(key);
@@ -84,7 +89,7 @@ impl OpenSessions {
         if self.bytes >= (2 * self.bytes_after_pruning).clamp(PRUNE_BYTES_MIN, BYTES_MAX) {
             self.prune(state, pruned_until)?;
         }
-        Ok(true)
+        Ok(Some(first_end))
     }
 
     /// Whether a session of the key ends within these times.

@@ -33,6 +33,8 @@ pub(super) struct PartialPhase {
     is_batch: bool,
     /// Open windows have no results, so progress alone does not emit the buffer.
     is_deferred: bool,
+    /// See [`leat_plan::graph::Limits::defers_sessions`].
+    defers_sessions: bool,
     /// Windows fire and close between the same rows, wherever the flushes are.
     has_exact_triggers: bool,
     /// The watermark that was sent ahead of the next row.
@@ -65,6 +67,7 @@ impl PartialPhase {
             late_windows_max: setup.limits.late_windows.unwrap_or(u64::MAX),
             is_batch: plan.is_batch,
             is_deferred: setup.limits.defers(plan),
+            defers_sessions: setup.limits.defers(plan) && setup.limits.defers_sessions,
             has_exact_triggers: setup.is_lowered && has_triggers,
             early_watermark: None,
             first_end: i64::MAX,
@@ -101,7 +104,7 @@ impl PartialPhase {
     fn assign_windows(&mut self, row: Row<'_>, meta: &Meta, cx: &mut Context<'_>) -> Assigned {
         let (rows, watermark) = (meta.weight.max(0).unsigned_abs(), cx.watermark_at(meta));
         let closed_until = self.windowing.closed_until(watermark);
-        let (time, slice, open, missed_count, missed) = match &self.windowing.shape {
+        let (time, slice, open, first_end, missed_count, missed) = match &self.windowing.shape {
             Shape::None => return Ok(None),
             Shape::Slices(slicer) => {
                 let Some(time) = event_time(row, self.time, meta, cx) else { return Ok(None) };
@@ -113,7 +116,8 @@ impl PartialPhase {
                 let closed = slicer.count_ended(all, closed_until);
                 let open = WindowRange { first: slicer.nth_window(all.first, closed), count: all.count - closed };
                 let listed = closed.saturating_sub(self.late_windows_max)..closed;
-                (time, slice.start, open, closed, listed.map(|index| slicer.nth_window(all.first, index)).collect())
+                let missed = listed.map(|index| slicer.nth_window(all.first, index)).collect();
+                (time, slice.start, open, open.first.end, closed, missed)
             }
             &Shape::Sessions { gap_ms } => {
                 let Some(time) = event_time(row, self.time, meta, cx) else { return Ok(None) };
@@ -121,11 +125,17 @@ impl PartialPhase {
                 let pruned_until =
                     if self.has_exact_triggers { self.windowing.closed_until(cx.watermark()) } else { closed_until };
                 let key = row.key_in(&self.keys, &mut self.key);
-                let is_open = self.is_batch || self.sessions.add(cx.state, key, first, closed_until, pruned_until)?;
+                let first_end = match self.is_batch {
+                    true => Some(time),
+                    false => self.sessions.add(cx.state, key, first, closed_until, pruned_until)?,
+                };
+                // A row can extend a session that ends at the row's time.
+                let (is_open, first_end) =
+                    (first_end.is_some(), first_end.filter(|_| self.defers_sessions).unwrap_or(time));
                 // The rows of an interval as long as the gap all belong to one session.
                 let slice = floor(time, gap_ms.max(1), 0);
                 let open = WindowRange { first, count: u64::from(is_open) };
-                (time, slice, open, u64::from(!is_open), if is_open { Vec::new() } else { vec![first] })
+                (time, slice, open, first_end, u64::from(!is_open), if is_open { Vec::new() } else { vec![first] })
             }
         };
         let is_applied = open.count > 0;
@@ -138,9 +148,7 @@ impl PartialPhase {
             cx.counts.filtered[0] += rows;
         }
         if is_applied {
-            // A row can extend a session that ends at the row's time.
-            let is_session = matches!(self.windowing.shape, Shape::Sessions { .. });
-            self.first_end = self.first_end.min(if is_session { time } else { open.first.end });
+            self.first_end = self.first_end.min(first_end);
         }
         Ok(is_applied.then_some((slice, open)))
     }

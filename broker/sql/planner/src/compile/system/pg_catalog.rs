@@ -11,6 +11,8 @@ use leat_values::postgres::PgType;
 const HEAP: u32 = 2;
 const BTREE: u32 = 403;
 const TABLESPACE: u32 = 1663;
+const PG_CLASS: u32 = 1259;
+const PG_REWRITE: u32 = 2618;
 pub(super) const UTF8: u32 = 6;
 
 pub(super) fn add_rows(name: &str, catalog: &SystemCatalog, table: &mut Table) {
@@ -20,6 +22,7 @@ pub(super) fn add_rows(name: &str, catalog: &SystemCatalog, table: &mut Table) {
         "pg_attribute" => add_attributes(catalog, table),
         "pg_index" => add_indexes(catalog, table),
         "pg_constraint" => add_constraints(catalog, table),
+        "pg_rewrite" | "pg_depend" => add_rules(name, catalog, table),
         "pg_roles" | "pg_authid" | "pg_user" => add_roles(name, catalog, table),
         "pg_settings" => add_settings(catalog, table),
         "pg_cursors" => {
@@ -195,6 +198,30 @@ fn add_constraints(catalog: &SystemCatalog, table: &mut Table) {
             connoinherit = true,
             conkey = column_numbers(&it.key),
         );
+    }
+}
+
+/// A view has a rule, which is a part of it and depends on what it reads.
+fn add_rules(relation: &str, catalog: &SystemCatalog, table: &mut Table) {
+    let views = catalog.relations().filter(|it| matches!(it.kind, Kind::View | Kind::MaterializedView));
+    for view in views.filter(|it| it.schema == Schema::Public) {
+        let rule = view.rule_oid();
+        if relation == "pg_rewrite" {
+            row!(
+                table,
+                oid = rule,
+                rulename = "_RETURN",
+                ev_class = view.oid,
+                ev_type = '1',
+                ev_enabled = 'O',
+                is_instead = true
+            );
+            continue;
+        }
+        let inputs = view.inputs.iter().filter_map(|name| Some((catalog.get(name)?.oid, 'n')));
+        for (oid, kind) in std::iter::once((view.oid, 'i')).chain(inputs) {
+            row!(table, classid = PG_REWRITE, objid = rule, refclassid = PG_CLASS, refobjid = oid, deptype = kind);
+        }
     }
 }
 

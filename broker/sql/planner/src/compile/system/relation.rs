@@ -19,13 +19,13 @@ pub struct Relation {
     pub can_insert: bool,
     /// The text that has created it, if the client may see that.
     pub statement: Option<String>,
+    /// The relations that a view or a materialized view names.
+    pub inputs: Vec<String>,
     pub(super) schema: Schema,
     pub(super) oid: u32,
     pub(super) kind: Kind,
     /// The indexes of the columns of its primary key.
     pub(super) key: Vec<usize>,
-    /// The relations that a view names.
-    pub(super) inputs: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,6 +97,11 @@ impl Relation {
 
     pub(super) fn index_oid(&self) -> u32 {
         self.oid + 1
+    }
+
+    /// A view has no index.
+    pub(super) fn rule_oid(&self) -> u32 {
+        self.index_oid()
     }
 
     pub(super) fn constraint_oid(&self) -> u32 {

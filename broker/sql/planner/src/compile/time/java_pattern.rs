@@ -121,6 +121,13 @@ pub(in crate::compile) fn check_patterns(
 ) -> Result<(), Error> {
     let Eval::Time(index, _) = function.eval else { return Ok(()) };
     let pattern = arguments.get(index).and_then(constant_text);
+    if pattern.is_some() && TimeFormat::with_zone_name(pattern.as_deref(), None, false).is_ok_and(|it| it.has_week()) {
+        return match (function.result == Returns::Text, rules.corrections.formats_weeks) {
+            (true, true) => Ok(()),
+            (true, false) => Err(Error::at(at, "the week 'w' of a time pattern needs feature level 6")),
+            (false, _) => Err(Error::at(at, "a time pattern with the week 'w' can only format").expected("the day")),
+        };
+    }
     let Some(pattern) = pattern.filter(|it| rules.corrections.has_time_expressions && it.len() <= PATTERN_BYTES_MAX)
     else {
         return Ok(());

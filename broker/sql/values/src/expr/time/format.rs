@@ -15,7 +15,7 @@ const DEFAULT_PATTERN: &str = "yyyy-MM-dd HH:mm:ss";
 const DEPTH_MAX: usize = 8;
 
 /// The supported pattern letters.
-const PATTERN_LETTERS: &str = "yuMLdDHhkKmsSnAQqaEzZXxV";
+const PATTERN_LETTERS: &str = "yuYwMLdDHhkKmsSnAQqaEzZXxV";
 
 pub(super) const MONTHS: [&str; 12] = [
     "January",
@@ -109,13 +109,16 @@ struct ParsedFields {
 impl Format {
     /// Compiles a pattern with these letters of Java's `DateTimeFormatter`:
     /// `y u M L d D H h k K m s S n A Q q a E z Z X x V`, quoted literals, and `[...]` around
-    /// optional sections.
+    /// optional sections. The week `w` and its year `Y` are only formatted.
     ///
     /// # Errors
-    /// Fails on an unknown pattern letter.
+    /// Fails on an unknown pattern letter, and on `Y` without `w`, which is nearly always meant to be `y`.
     pub fn new(pattern: &str, zone: TimeZone) -> Result<Format, EvalError> {
         let mut characters = pattern.chars().peekable();
         let items = parse_items(&mut characters, pattern, 0)?;
+        if has_field(&items, 'Y') && !has_field(&items, 'w') {
+            return Err(EvalError::new(format!("unknown character 'Y' in the time pattern '{pattern}'")));
+        }
         Ok(Format { items, zone, pattern: pattern.to_owned(), is_v1: false })
     }
 
@@ -143,6 +146,11 @@ impl Format {
             EvalError::of(SqlState::DATETIME_FIELD_OVERFLOW, "the time is not within the years -9999 to 9999")
         })?;
         Ok(self.write_instant(time))
+    }
+
+    /// Whether the pattern has the number of a week.
+    pub fn has_week(&self) -> bool {
+        has_field(&self.items, 'w')
     }
 
     /// The most digits of a second that the pattern has.
@@ -274,6 +282,14 @@ fn parse_quoted(characters: &mut Characters<'_>) -> Result<String, EvalError> {
     }
 }
 
+fn has_field(items: &[Item], letter: char) -> bool {
+    items.iter().any(|item| match item {
+        Item::Field(other, _) => *other == letter,
+        Item::Optional(items) => has_field(items, letter),
+        Item::Text(_) => false,
+    })
+}
+
 fn fraction_digits(items: &[Item]) -> usize {
     let digits = |item: &Item| match item {
         Item::Field('S', count) => *count,
@@ -287,7 +303,7 @@ fn fraction_digits(items: &[Item]) -> usize {
 /// The shortest unit among the fields, up to a day.
 fn resolution_ms(items: &[Item]) -> i64 {
     let unit_ms = |item: &Item| match item {
-        Item::Text(_) | Item::Field('y' | 'u' | 'Q' | 'q' | 'M' | 'L' | 'D' | 'd' | 'E', _) => DAY_MS,
+        Item::Text(_) | Item::Field('y' | 'u' | 'Y' | 'w' | 'Q' | 'q' | 'M' | 'L' | 'D' | 'd' | 'E', _) => DAY_MS,
         Item::Field('H' | 'h' | 'K' | 'k' | 'a', _) => 3_600_000,
         Item::Field('m', _) => 60_000,
         Item::Field('s' | 'z' | 'Z' | 'X' | 'x' | 'V', _) => 1_000,
@@ -314,7 +330,12 @@ fn write_field(out: &mut String, letter: char, count: usize, civil: DateTime, of
         let seconds = (i64::from(civil.hour()) * 60 + i64::from(civil.minute())) * 60 + i64::from(civil.second());
         seconds * 1_000 + i64::from(civil.millisecond())
     };
+    // As in Java's root locale, a week starts on Sunday, and belongs to the year in which it ends.
+    let saturday = || civil.date().saturating_add(jiff::Span::new().days(6 - civil.weekday().to_sunday_zero_offset()));
     let number: i64 = match letter {
+        'Y' if count == 2 => saturday().year().rem_euclid(100).into(),
+        'Y' => saturday().year().into(),
+        'w' => ((saturday().day_of_year() + 6) / 7).into(),
         'y' | 'u' if count == 2 => civil.year().rem_euclid(100).into(),
         'y' | 'u' => civil.year().into(),
         'M' | 'L' if count >= 3 => return out.push_str(name(MONTHS[usize::from(civil.month().unsigned_abs()) - 1])),
