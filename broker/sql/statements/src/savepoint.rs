@@ -88,18 +88,23 @@ pub(super) async fn take(
         )
         .into());
     }
-    // The join pipeline comes first: its barriers flow through both pipelines.
-    let mut prepared = Vec::new();
-    if let Some(join_statement) = image.statement(&join_name(pipeline)) {
-        prepared.push(prepare(server, out.caller(), &image, join_statement, join_name(name), None).await?);
-    }
-    prepared.push(prepare(server, out.caller(), &image, statement, name.to_owned(), None).await?);
-    let (records, inputs): (Vec<Record>, Vec<BarrierInputs>) = prepared.into_iter().unzip();
-    commit_all(server, records).await?;
-    let prepared = send_barriers(pipelines, name, &inputs[0]).await;
-    if let Err(reason) = prepared {
+    let deadline = Instant::now() + SAVEPOINT_TIMEOUT;
+    loop {
+        // The join pipeline comes first: its barriers flow through both pipelines.
+        let (image, mut prepared) = (server.image(), Vec::new());
+        if let Some(join_statement) = image.statement(&join_name(pipeline)) {
+            prepared.push(prepare(server, out.caller(), &image, join_statement, join_name(name), None).await?);
+        }
+        prepared.push(prepare(server, out.caller(), &image, statement, name.to_owned(), None).await?);
+        let (records, inputs): (Vec<Record>, Vec<BarrierInputs>) = prepared.into_iter().unzip();
+        commit_all(server, records).await?;
+        let Err(reason) = send_barriers(pipelines, name, &inputs[0]).await else { break };
         delete(server, out.caller(), name).await?;
-        return Err(Failure::new(reason.kind(), format!("cannot take a savepoint of {pipeline}: {reason}")).into());
+        // Barriers at a boundary cannot be sent again, as after the election of a leader, but those of a new savepoint can.
+        if reason.kind() != ErrorKind::Retriable || Instant::now() >= deadline {
+            return Err(Failure::new(reason.kind(), format!("cannot take a savepoint of {pipeline}: {reason}")).into());
+        }
+        tokio::time::sleep(BARRIER_RETRY_INTERVAL).await;
     }
     out.send(Event::Done(format!("Savepoint {name} of {pipeline} is taken."))).await
 }
@@ -279,7 +284,9 @@ async fn send_barriers_at_boundaries(
             Err(NoBoundary::Timeout(writer)) => {
                 format!("{} has not completed a cut, a transaction or a snapshot", writer.name)
             }
-            Err(NoBoundary::ClockAhead(name)) => format!("a wrong clock has moved NOW() ahead in {name}"),
+            Err(NoBoundary::ClockAhead(name)) => {
+                return Err(conflict(format!("a wrong clock has moved NOW() ahead in {name}; try again")));
+            }
             Err(NoBoundary::Unavailable(reason)) => format!("a partition of a source is unavailable: {reason}"),
         };
         return Err(Failure::new(ErrorKind::Retriable, format!("{reason}; try again")));

@@ -17,7 +17,7 @@ use prost::Message;
 use super::gate::Moment;
 use super::{Ends, Projection, Writer};
 use crate::query::{self, unavailable};
-use crate::{Error, Pipelines, StageReport, punctuate, reports};
+use crate::{Error, Pipelines, StageReport, punctuate, records_from, reports};
 
 /// The longest that a request keeps a writer waiting, whatever its own timeout.
 const TIMEOUT_MAX: Duration = Duration::from_secs(30);
@@ -164,6 +164,9 @@ impl BoundaryRequest {
             else {
                 return Ok(Err(self.pipeline.unwrap_or_default()));
             };
+            if self.pipeline.is_none() {
+                try_join_all(self.topics.iter().map(|topic| topic.wait_for_markers(server))).await?;
+            }
             let ends = try_join_all(self.topics.iter().map(|topic| topic.ends(pipelines, true))).await?;
             let ends = ends.into_iter().collect::<Outcome<Vec<Ends>>>();
             passage.confirm(server, self.topics.iter().any(|topic| topic.punctuation.is_some())).await?;
@@ -184,6 +187,17 @@ impl BoundaryRequest {
 }
 
 impl RequestedTopic {
+    /// The markers of a connector's transaction follow its commit, and would come between the ends and a barrier.
+    async fn wait_for_markers(&self, server: &Server) -> Result<(), Error> {
+        if self.punctuation.is_none() || !self.projections.is_empty() {
+            return Ok(());
+        }
+        let topic_id = uuid(&self.id);
+        // A read waits for the transactions that are open before its offset.
+        let read = |(partition, end)| records_from(server, GroupId { topic_id, partition }, end);
+        try_join_all((0..).zip(current_ends(server, topic_id, None).await?).map(read)).await.map(drop)
+    }
+
     /// Commits the barrier, if there is one, at these ends.
     async fn punctuate(&self, server: &Server, ends: &[i64]) -> Result<(), Error> {
         let control =
