@@ -11,6 +11,7 @@ use super::migrations::{EVENTS, KEYS, insert_each_key};
 use super::states::expect_state;
 use super::{Fixture, expect_rows};
 use crate::harness::{Cluster, skip_unless_leat};
+use crate::topics::delete_records;
 
 /// A view of the first `count` keys.
 fn view(column: &str, count: usize, partitions: i32, fault: &str) -> String {
@@ -179,4 +180,40 @@ async fn a_drop_and_the_creation_of_a_reader_do_not_both_succeed() {
         assert!(results.0.is_ok() != results.1.is_ok(), "{results:?}");
         first.execute("DROP MATERIALIZED VIEW IF EXISTS reader;").await.expect("a drop");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_insert_from_a_savepoint_undoes_only_later_results_or_warns() {
+    if skip_unless_leat("an_insert_from_a_savepoint_undoes_only_later_results_or_warns") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&[]).await;
+    let insert = |condition: &str, start: &str| {
+        format!("INSERT INTO sums SELECT k, SUM(v) FROM events WHERE {condition} GROUP BY k {start};")
+    };
+    let script = format!(
+        "{EVENTS} CREATE STREAM sums_topic (unused INT) WITH (kafka_topic='sums', value_format='JSON', partitions=1);
+         CREATE TABLE sums (k STRING, n BIGINT, PRIMARY KEY (k) NOT ENFORCED)
+             WITH ('connector'='upsert-kafka', 'topic'='sums', 'key.format'='json', 'value.format'='json');
+         INSERT INTO events VALUES ('a', 1, 0), ('old', 7, 0); {} {}",
+        insert("k <> 'old'", ""),
+        insert("k = 'old'", "")
+    );
+    broker.sql.execute(&script).await.expect("two pipelines");
+    let saved = json!([["a", 1], ["old", 7]]);
+    expect_rows(&broker.sql, "SELECT * FROM sums", saved.clone()).await;
+    let script =
+        "TERMINATE INSERT_sums_2; SAVEPOINT INSERT_sums_1 's'; INSERT INTO events VALUES ('a', 2, 0), ('b', 2, 0);";
+    broker.sql.execute(script).await.expect("a savepoint");
+    expect_rows(&broker.sql, "SELECT * FROM sums", json!([["a", 3], ["b", 2], ["old", 7]])).await;
+
+    let restart = "TERMINATE ALL;".to_owned() + &insert("v = 1", "START FROM SAVEPOINT 's'");
+    let response = broker.sql.execute(&restart).await.expect("a restart").concat();
+    assert!(!response.contains("cannot be returned"), "{response}");
+    expect_rows(&broker.sql, "SELECT * FROM sums", saved).await;
+    // The earlier value of a key may have been among the deleted records.
+    delete_records(&mut broker.connect(), "sums", 1).expect("a deletion");
+    let response = broker.sql.execute(&restart).await.expect("a restart").concat();
+    assert!(response.contains("cannot be returned"), "{response}");
+    broker.stop().await;
 }

@@ -75,8 +75,8 @@ fn each_format_is_read_wherever_its_messages_end() {
         \0\x02\0\0\0\x04\0\0\0\x01\0\0\0\x06a,\"\\\nJ\0\x02\0\0\0\x04\0\0\0\x02\xff\xff\xff\xff\
         \0\x02\0\0\0\x04\0\0\0\x03\0\0\0\0\xff\xff";
     let formats: [(&str, &[u8]); 5] = [
-        ("", b"1\t\\x61,\"\\\\\\n\\112\n2\t\\N\r\n3\t\n\\.\n"),
-        ("(DELIMITER ',', NULL '-')", b"1,a\\,\"\\\\\\\nJ\n2,-\n3,"),
+        ("", b"1\t\\x61,\"\\\\\\n\\112\n2\t\\N\n3\t\n\\.\n"),
+        ("(DELIMITER ',', NULL '-')", b"1,a\\,\"\\\\\\\nJ\r2,-\r3,\r"),
         ("WITH CSV HEADER", b"n,\"s\n\"\r\n1,\"a,\"\"\\\nJ\"\r\n2,\r\n3,\"\"\r\n"),
         (r"(FORMAT csv, ESCAPE '\', NULL 'x')", b"1,a\",\\\"\\\\\n\"J\n2,x\n3,"),
         ("BINARY", binary),
@@ -99,11 +99,12 @@ fn a_copy_with_a_bad_row_writes_nothing() {
     let server = Server::with_events();
     let (mut client, many) = (server.connect(), "1\n".repeat(5_000));
     let header = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
-    let cases: [(&str, Vec<u8>, &str); 8] = [
+    let cases: [(&str, Vec<u8>, &str); 9] = [
         ("", format!("{many}x\n").into(), "22P02"),
         ("", b"1\n1\t2\n".into(), "22P04"),
         ("", b"1\n\\.\n2\n".into(), "22P04"),
         ("CSV", b"1\n\"2\n".into(), "22P04"),
+        ("", b"1\n2\r3\n".into(), "22P04"),
         ("CSV", vec![b'1'; 17 << 20], "54000"),
         ("BINARY", b"1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n".into(), "22P04"),
         ("BINARY", [&header[..], b"\0\x01\x7f\xff\xff\xff"].concat(), "22P04"),
@@ -119,4 +120,7 @@ fn a_copy_with_a_bad_row_writes_nothing() {
     assert_eq!(copy_from(&mut client, "COPY events FROM STDIN", many.as_bytes(), 8_192), "C COPY 5000; Z T");
     client.check(&[("ROLLBACK", "C ROLLBACK; Z I"), ("COPY missing FROM STDIN", "E 42P01; Z I")]);
     assert_eq!(client.rows("SELECT count(*) FROM events"), ["0"]);
+    // As in ADBC's messages of 16 MiB.
+    let padded = format!("{}1\n", " ".repeat((1 << 19) - 2)).repeat(32);
+    assert_eq!(copy_from(&mut client, "COPY events FROM STDIN", padded.as_bytes(), 16 << 20), "C COPY 32; Z I");
 }

@@ -50,8 +50,10 @@ fn cascade_drops_nothing_if_a_table_is_computed_from_the_views() {
     let server = Server::with_events();
     let mut client = create_views(&server);
     client.rows("CREATE TABLE counts AS SELECT n, count(*) AS amount FROM evens GROUP BY n");
-    client.check(&[("DROP VIEW evens CASCADE", "E 2BP01; Z I")]);
-    assert_eq!(views(&mut client), ["evens", "shares", "total"]);
+    client.rows("CREATE TABLE own (n int); CREATE VIEW of_own AS SELECT n FROM own");
+    client.rows("CREATE STREAM second (n int) WITH (kafka_topic='own', value_format='JSON')");
+    client.check(&[("DROP VIEW evens CASCADE", "E 2BP01; Z I"), ("DROP TABLE own CASCADE", "E 2BP01; Z I")]);
+    assert_eq!(views(&mut client), ["evens", "of_own", "shares", "total"]);
 }
 
 #[test]
@@ -68,4 +70,14 @@ fn a_materialized_view_is_complete_after_a_refresh_or_its_creation_in_a_block() 
         ("REFRESH MATERIALIZED VIEW evens", "E 42809; Z I"),
     ]);
     assert_eq!(client.rows("SELECT * FROM total"), ["12"]);
+}
+
+#[test]
+fn cascade_leaves_no_topic_of_a_view_and_does_not_take_a_table_for_a_view() {
+    let server = Server::with_events();
+    let mut client = create_views(&server);
+    client.rows("CREATE VIEW halves AS SELECT n / 2 AS half FROM evens; PRINT halves FROM BEGINNING LIMIT 1");
+    client.rows("CREATE TABLE own (n int); CREATE VIEW of_own AS SELECT n FROM own; DROP VIEW evens CASCADE");
+    client.check(&[("SELECT * FROM halves", "E 42P01; Z I"), ("DROP VIEW own CASCADE", "E 2BP01; Z I")]);
+    assert_eq!(views(&mut client), ["of_own"]);
 }

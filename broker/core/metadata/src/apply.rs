@@ -475,6 +475,12 @@ impl Image {
                 return Err(RecordError::StatementExists(record.name.clone()));
             }
         }
+        if record.keeps_state
+            && !self.statements.contains_key(&record.name)
+            && self.level() >= crate::ATOMIC_REPLACEMENT_LEVEL
+        {
+            return Err(RecordError::UnknownStatement(record.name.clone()));
+        }
         if !record.plan.is_empty() && self.level() < SQL_SEMANTICS_V3_LEVEL {
             return Err(RecordError::Invalid("a stored plan needs feature level 4"));
         }

@@ -55,7 +55,7 @@ pub async fn sample(
     })
 }
 
-/// The offset before which the leader has compacted its log.
+/// The offset from which a record has all earlier ones of its key in the leader's log. There is none if its start is deleted.
 pub async fn clean_end(server: &Server, group: GroupId) -> Result<i64, Error> {
     let request = RecordsRequest { group: Some(group.into()), is_for_clean_end: true, ..RecordsRequest::default() };
     let response = match leader_of(server, group)? {
@@ -91,7 +91,8 @@ pub async fn handle_request(server: &Server, request: RecordsRequest) -> Result<
     let storage_error = |reason: Error| ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, reason.to_string());
     if request.is_for_clean_end {
         server.shard(&partition).open(&partition).await;
-        let index = partition.reader().map_or(0, |reader| reader.clean_end()).cast_unsigned();
+        let index = partition.reader().map_or(0, |reader| reader.clean_end());
+        let index = if partition.log_start() > 0 { i64::MAX } else { index }.cast_unsigned();
         return Ok(PeerResponse { index, body: Bytes::new() });
     }
     if request.sample_bytes > 0 {

@@ -92,9 +92,10 @@ pub(super) async fn execute(
         Action::Upgrade(name) => boxed(upgrade::run(pipelines, catalog, &name, out)).await,
         Action::Terminate(name) => boxed(drop::terminate(pipelines, catalog, name.as_deref(), out)).await,
         Action::Drop { name, is_missing: true, .. } => out.send(Event::Done(format!("{name} does not exist."))).await,
-        Action::Drop { name, delete_topic, .. } => {
+        Action::Drop { kind, name, delete_topic, .. } => {
             let fate = if delete_topic { drop::TopicFate::Deleted } else { drop::TopicFate::Kept };
-            boxed(drop::run(pipelines, catalog, &name, fate, out)).await
+            boxed(drop::run(pipelines, catalog, &name, fate, out)).await?;
+            out.send_notices(Vec::from_iter(drop::kind_warning(catalog, kind, &name).filter(|_| !delete_topic))).await
         }
         Action::Advance { stream, topic, to_ms } => {
             boxed(control::advance(pipelines, (&stream, &topic), to_ms, wait, out)).await

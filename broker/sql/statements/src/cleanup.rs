@@ -10,13 +10,14 @@ use leat_metadata::{ErrorKind, Image, Kind, PipelineTopicIds, Statement, Topic};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::Definition;
+use leat_planner::notice::{Code, Notice};
 use leat_sql_runtime::{CatalogEntry, Pipelines, has_fault};
 use tokio::time::{Instant, timeout_at};
 
 use super::fenced_writer::FencedWriter;
 use super::stored::commit;
 use super::topic_rows::{self, Row};
-use super::{Failure, placement, progress, rollback, topics};
+use super::{Failure, boxed, placement, progress, rollback, topics};
 
 /// How long a query waits for a cleanup.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,7 +54,7 @@ pub(super) fn is_stale(image: &Image, cleanup: &OutputCleanup, writer: u64) -> b
 pub(super) async fn run(
     pipelines: &Pipelines,
     cleanup: &OutputCleanup,
-    (table, plan): (&Definition, &PhysicalPlan),
+    (table, plan): (Option<&Definition>, &PhysicalPlan),
     successor: Option<&Statement>,
 ) -> Result<Findings, Failure> {
     if successor.is_some_and(|it| has_fault(it, "fault:cleanup")) {
@@ -76,7 +77,7 @@ pub(super) async fn run(
     if let Some(successor) = successor.filter(|_| cleanup.rolls_back) {
         findings.keeps_later_results = !rollback::run(pipelines, successor, topic).await?;
     }
-    if cleanup.deletes_misplaced {
+    if let Some(table) = table.filter(|_| cleanup.deletes_misplaced) {
         findings.had_misplaced_rows = placement::delete_misplaced(pipelines, &mut writer, topic, (table, plan)).await?;
     }
     Ok(findings)
@@ -88,11 +89,25 @@ pub(super) async fn finish(pipelines: &Pipelines, name: &str) -> Result<Findings
     let pending = image.statement(name).and_then(|statement| Some((statement, statement.cleanup.as_ref()?)));
     let Some((statement, cleanup)) = pending else { return Ok(Findings::default()) };
     let catalog = pipelines.catalog(&image);
-    let compiled = catalog.by_number(statement.number).and_then(|it| it.definition().zip(it.plan.as_ref()));
+    let compiled = catalog.by_number(statement.number).and_then(|it| Some((it.definition(), it.plan.as_ref()?)));
     let compiled = compiled.ok_or_else(|| Failure::new(ErrorKind::Internal, "the statement does not compile"))?;
     let findings = run(pipelines, cleanup, compiled, Some(statement)).await?;
     let cleaned = OutputCleaned { name: name.to_owned(), number: statement.number };
     commit(&pipelines.server, Kind::OutputCleaned(cleaned).into()).await.map(|()| findings)
+}
+
+/// Like [`finish`], for the statement that has stored the pipeline. A failure leaves the rest to the brokers.
+pub(super) async fn finish_or_defer(
+    pipelines: &Pipelines,
+    name: &str,
+    topic: &str,
+    notices: &mut Vec<Notice>,
+) -> Findings {
+    boxed(finish(pipelines, name)).await.unwrap_or_else(|cause| {
+        let message = format!("The stale rows of topic {topic} are deleted in the background: {cause}.");
+        notices.push(Notice::new(Code::PipelineState, message));
+        Findings::default()
+    })
 }
 
 /// Waits until no cleanup is pending for the topics of a query, which would read only a part of the old rows.

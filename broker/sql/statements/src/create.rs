@@ -129,11 +129,7 @@ impl NewPipeline {
         });
         let (mut notices, name) = (Vec::new(), &self.record.name);
         let findings = match first_step.await? {
-            None => boxed(cleanup::finish(pipelines, name)).await.unwrap_or_else(|cause| {
-                let message = format!("The stale rows of topic {topic} are deleted in the background: {cause}.");
-                notices.push(Notice::new(Code::PipelineState, message));
-                Findings::default()
-            }),
+            None => cleanup::finish_or_defer(pipelines, name, topic, &mut notices).await,
             Some(cleanup) => {
                 boxed(self.add_after(pipelines, caller, &cleanup)).await.map_err(|failure| match replaced {
                     Some(_) => failure.with_hint(&format!("{name} is dropped.")),
@@ -146,11 +142,7 @@ impl NewPipeline {
             savepoint::wait_until_restored(server, &record.name).await;
         }
         if savepoint.is_some() && (!rolls_back || findings.keeps_later_results) {
-            let message = format!(
-                "topic {topic} cannot be returned to the savepoint, so a later result stays until the pipeline changes its \
-                 key. To rule that out, choose a new topic, or START FROM EARLIEST."
-            );
-            notices.push(Notice::warning(Code::ExistingData, message));
+            notices.push(rollback::warning(topic));
         }
         if findings.has_foreign_rows {
             let message = format!("Any rows that others wrote to topic {topic} stay in the table.");
@@ -174,7 +166,7 @@ impl NewPipeline {
         cleanup: &OutputCleanup,
     ) -> Result<Findings, Failure> {
         let findings =
-            cleanup::run(pipelines, cleanup, (&self.create_as.definition, &self.create_as.plan), None).await?;
+            cleanup::run(pipelines, cleanup, (Some(&self.create_as.definition), &self.create_as.plan), None).await?;
         topics::transact(&pipelines.server, caller, |transaction| self.add(pipelines, transaction, None)).await?;
         Ok(findings)
     }
@@ -368,7 +360,25 @@ pub(super) async fn insert(
     out.send_notices(notices).await?;
     let retention_ms = inherited_retention_ms(server, &source);
     let options = TopicOptions { replicas: None, retention_ms, side_output_prefix: &output };
-    pipeline_topics::create_and_store(pipelines, out.caller(), (&record, &plan), options).await?;
+    let (image, mut notices) = (server.image(), Vec::new());
+    let savepoint = image.savepoint_by_number(record.savepoint).filter(|it| rollback::is_needed(&image, it, &plan));
+    let rolls_back =
+        savepoint.zip(image.topic(&output)).is_some_and(|(it, topic)| rollback::is_possible(&image, it, topic));
+    let cleanup = rolls_back.then(|| OutputCleanup { coordinator: server.node_id, rolls_back, ..Default::default() });
+    let running = pipelines.migrations.read().await;
+    pipeline_topics::create_and_store(
+        pipelines,
+        out.caller(),
+        (&StatementStored { cleanup, ..record }, &plan),
+        options,
+    )
+    .await?;
+    let findings = cleanup::finish_or_defer(pipelines, &name, &output, &mut notices).await;
+    drop(running);
+    if savepoint.is_some() && (!rolls_back || findings.keeps_later_results) {
+        notices.push(rollback::warning(&output));
+    }
+    out.send_notices(notices).await?;
     savepoint::wait_until_restored(server, &name).await;
     progress::report_unknown_start(pipelines, &name, out).await?;
     warn_if_shorter_retention(server, &source, &output, out).await?;

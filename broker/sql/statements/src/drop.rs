@@ -85,22 +85,47 @@ pub(super) async fn run(
     out.send(Event::Done(format!("{} is dropped.", dropped.statement.name))).await
 }
 
-/// What `CASCADE` drops before a statement, readers first. Nothing, unless they are all views.
+/// What `CASCADE` drops before a statement, readers first: for each, whether it has a topic that goes with it.
+/// Fails for whatever would stop a later drop.
 pub(super) fn cascade(
     pipelines: &Pipelines,
     catalog: &Catalog,
-    name: &str,
-) -> Result<Vec<(ObjectKind, String)>, Failure> {
-    let (dropped, current) = (catalog.find(name)?, pipelines.catalog(&pipelines.server.image()));
+    (kind, name): (ObjectKind, &str),
+    delete_topic: bool,
+) -> Result<Vec<(String, bool)>, Failure> {
+    let (server, image, dropped) = (&pipelines.server, pipelines.server.image(), catalog.find(name)?);
+    let current = pipelines.catalog(&image);
     let mut readers = current.dependents(&dropped.statement);
+    readers.retain(|reader| !only_inserts(reader, name));
+    if readers.is_empty() || (kind == ObjectKind::View && !is_any_view(dropped)) {
+        return Ok(Vec::new());
+    }
+    if let Some(other) = readers.iter().find(|it| !is_any_view(it) || catalog.is_hidden(&it.statement.name)) {
+        return Err(read_by(catalog, other, name));
+    }
+    if let Some(table) = dropped.definition().filter(|it| delete_topic && it.owns_topic) {
+        check_topic_deletable(server, (&current, catalog), table)?;
+    }
+    if readers.iter().any(|reader| reader.statement.topics.is_some()) {
+        leat_metadata::topics::check_deletion_enabled(&server.config())?;
+    }
     readers.sort_by_cached_key(|reader| current.dependents(&reader.statement).len());
-    let view = |reader: &CatalogEntry| {
-        let is_materialized = reader.definition().is_some_and(|it| it.is_materialized_view);
-        let kind = if is_materialized { ObjectKind::MaterializedView } else { ObjectKind::View };
-        let name = reader.statement.name.clone();
-        ((is_materialized || reader.is_view()) && !catalog.is_hidden(&name)).then_some((kind, name))
+    // The topic of a view would stay as a table of its name, with every version of its rows.
+    let has_topic = |it: &CatalogEntry| {
+        it.is_view() && image.topic(&it.statement.name).is_some_and(|it| ownership::is_created_by_namesake(it))
     };
-    Ok(readers.into_iter().map(view).collect::<Option<_>>().unwrap_or_default())
+    Ok(readers.into_iter().map(|reader| (reader.statement.name.clone(), has_topic(reader))).collect())
+}
+
+fn is_any_view(entry: &CatalogEntry) -> bool {
+    entry.is_view() || entry.definition().is_some_and(|it| it.is_materialized_view)
+}
+
+/// `DROP VIEW` drops any definition, as earlier releases did.
+pub(super) fn kind_warning(catalog: &Catalog, kind: ObjectKind, name: &str) -> Option<Notice> {
+    let table = catalog.find(name).ok()?.definition().filter(|it| kind == ObjectKind::View && it.owns_topic)?;
+    let message = format!("{name} was a table, and its rows stay in topic {}, without its key and types.", table.topic);
+    Some(Notice::warning(Code::Topic, message))
 }
 
 /// The removal of a pipeline that another one replaces. Its output and side outputs stay.
@@ -236,20 +261,23 @@ fn check_unread(
     stays_defined: bool,
 ) -> Result<(), Failure> {
     let (catalog, name) = (pipelines.catalog(&pipelines.server.image()), &statement.name);
-    let only_inserts = |entry: &CatalogEntry| {
-        let plan = entry.plan.as_ref().filter(|plan| plan.output().name == *name);
-        plan.is_some_and(|plan| plan.sources().all(|source| source.name != *name))
-    };
     let is_harmless = |entry: &CatalogEntry| {
-        only_inserts(entry) || is_terminated_view(entry) || (stays_defined && entry.statement.is_virtual_view())
+        only_inserts(entry, name) || is_terminated_view(entry) || (stays_defined && entry.statement.is_virtual_view())
     };
-    let Some(reader) = catalog.dependents(statement).into_iter().find(|entry| !is_harmless(entry)) else {
-        return Ok(());
-    };
+    let reader = catalog.dependents(statement).into_iter().find(|entry| !is_harmless(entry));
+    reader.map_or(Ok(()), |reader| Err(read_by(visible, reader, name)))
+}
+
+fn only_inserts(entry: &CatalogEntry, name: &str) -> bool {
+    let plan = entry.plan.as_ref().filter(|plan| plan.output().name == name);
+    plan.is_some_and(|plan| plan.sources().all(|source| source.name != name))
+}
+
+fn read_by(visible: &Catalog, reader: &CatalogEntry, name: &str) -> Failure {
     let kind = if reader.is_view() { "view" } else { "pipeline" };
     let reader = shown_name(visible, &reader.statement.name);
-    Err(Failure::new(ErrorKind::Conflict, format!("{kind} {reader} reads {name}; drop it first"))
-        .with_state(SqlState::DEPENDENT_OBJECTS_STILL_EXIST))
+    Failure::new(ErrorKind::Conflict, format!("{kind} {reader} reads {name}; drop it first"))
+        .with_state(SqlState::DEPENDENT_OBJECTS_STILL_EXIST)
 }
 
 /// The name of a statement, unless the client may not see it.

@@ -127,8 +127,14 @@ impl Executor<'_> {
         let (pipelines, catalog) = (self.pipelines, self.catalog());
         let renaming = Renaming::check(pipelines, &catalog, (name, to), &self.settings)?;
         let (view, current) = (&renaming.view.statement, pipelines.catalog(&pipelines.server.image()));
+        let mut names = vec![to.text.as_str()];
         for changed in std::iter::once(renaming.view).chain(current.dependents(view)) {
             let name = changed.statement.name.clone();
+            if catalog.is_hidden(&name) {
+                let message = format!("cannot rename {}: a view or pipeline that you may not see reads it", view.name);
+                return Err(Failure::new(ErrorKind::Denied, message).into());
+            }
+            names.push(&changed.statement.name);
             let action = Action::Drop { kind: ObjectKind::View, name, is_missing: false, delete_topic: false };
             self.authorizer.check(&catalog, &action)?;
         }
@@ -139,6 +145,8 @@ impl Executor<'_> {
             return Err(Failure::new(ErrorKind::Denied, message).into());
         }
         self.admit(&creation, &plan).await?;
+        names.swap(0, 1);
+        pipelines.server.audit.statement(self.out.caller().client(), "RENAME VIEW", &names);
         renaming.run(pipelines, self.out).await
     }
 
@@ -149,16 +157,14 @@ impl Executor<'_> {
             self.authorizer.check(&plan.catalog, &plan.compiled.action).map(|()| plan)
         };
         let (plan, mut readers) = (check(statement).await?, Vec::new());
-        if let Action::Drop { name, is_missing: false, .. } = &plan.compiled.action {
-            for (kind, text) in crate::drop::cascade(self.pipelines, &plan.catalog, name)? {
+        if let Action::Drop { kind, name, is_missing: false, delete_topic } = &plan.compiled.action {
+            for (text, delete_topic) in
+                crate::drop::cascade(self.pipelines, &plan.catalog, (*kind, name), *delete_topic)?
+            {
                 let name = Identifier { text, quoted: true, schema: None, at: statement.at };
-                let kind = StatementKind::Drop {
-                    kind,
-                    name: name.clone(),
-                    if_exists: true,
-                    delete_topic: false,
-                    cascades: false,
-                };
+                let kind = ObjectKind::View;
+                let kind =
+                    StatementKind::Drop { kind, name: name.clone(), if_exists: true, delete_topic, cascades: false };
                 let drop = Statement { kind, ..statement.clone() };
                 check(&drop).await?;
                 readers.push((name.text, drop));

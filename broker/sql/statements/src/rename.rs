@@ -3,7 +3,7 @@
 
 use leat_config::Overrides;
 use leat_metadata::record::StatementStored;
-use leat_metadata::{ATOMIC_REPLACEMENT_LEVEL, ErrorKind, Record, Statement};
+use leat_metadata::{ATOMIC_REPLACEMENT_LEVEL, ErrorKind, GENERATIONS_MAX, Record, Statement};
 use leat_planner::compile::{DIALECT_SETTING, Dialect};
 use leat_planner::sql::{self, Identifier, StatementKind};
 use leat_sql_catalog::types_of;
@@ -32,9 +32,9 @@ impl<'a> Renaming<'a> {
             && session.get(DIALECT_SETTING).and_then(|it| Dialect::from_name(it)) == Some(Dialect::Postgres);
         let name = if folds { new.text.to_ascii_lowercase() } else { new.text.clone() };
         let obstacle = if !view.is_view() {
-            "only a view without a topic can get another name, since a topic keeps its own"
+            "only a view without a topic can get another name, since a topic keeps its own: drop it instead"
         } else if !view.statement.is_virtual_view() {
-            "a pipeline writes its topic: TERMINATE it first"
+            "a pipeline writes its topic: drop it with DELETE TOPIC CASCADE, and create it again"
         } else if definition.is_none_or(|it| it.alias.is_some()) {
             "its name is qualified with its owner's: create it again under the other name"
         } else if image.topic(&name).is_some_and(|topic| !ownership::is_created_by_namesake(topic)) {
@@ -97,6 +97,12 @@ impl<'a> Renaming<'a> {
                 // Its earlier generations would be compiled from their texts.
                 Some(plan) if plan.graph().is_none() => {
                     return Err(refusal(&old.name, &format!("{0} reads it: UPGRADE {0} first", statement.name)));
+                }
+                Some(_) if statement.previous_generations.len() >= GENERATIONS_MAX => {
+                    return Err(refusal(
+                        &old.name,
+                        &format!("its reader {} was changed too often: drop it first", statement.name),
+                    ));
                 }
                 Some(plan) => stored.generation_record(statement, plan)?,
                 None => StatementStored { replaces: true, keeps_state: true, ..stored.record(&statement.name) },

@@ -6,9 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use leat_formats::read_records;
 use leat_metadata::record::OutputSequences;
-use leat_metadata::{ErrorKind, Image, Savepoint, Statement, Topic, pipeline_of_producer, task_of_producer};
+use leat_metadata::{
+    ATOMIC_REPLACEMENT_LEVEL, ErrorKind, Image, Savepoint, Statement, Topic, pipeline_of_producer, task_of_producer,
+};
 use leat_operators::stage::StageError;
 use leat_plan::{PhysicalPlan, Stage};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::optimize;
 use leat_protocol::records::{BatchHeader, Builder, Record};
 use leat_sql_runtime::scheduler::Priority;
@@ -22,18 +25,30 @@ use super::{Failure, migration, topic_rows};
 pub(super) fn is_needed(image: &Image, savepoint: &Savepoint, plan: &PhysicalPlan) -> bool {
     let output = savepoint.pipeline.topics.as_ref().and_then(|topics| image.topic_by_id(topics.output));
     output.is_some_and(|topic| *topic.name == plan.output().topic)
-        && plan.graph().is_some_and(|it| migration::updates_rows(it))
+        && plan.graph().is_some_and(|it| migration::updates_rows(it) || it.changing().last() == Some(&true))
 }
 
 /// Whether the savepoint tells which records of the topic follow it, and no other pipeline writes there.
 pub(super) fn is_possible(image: &Image, savepoint: &Savepoint, topic: &Topic) -> bool {
     let merges = savepoint.parts.keys().filter(|(stage, _)| *stage == u32::from(Stage::Merge.to_disk())).count();
     let saved = optimize::decode(&savepoint.pipeline.plan).ok().filter(|_| !savepoint.pipeline.plan.is_empty());
+    // A change event is no value that could be written again.
+    let saved = saved.filter(|graph| graph.sink().is_some_and(|sink| sink.output.schemas.envelope.is_none()));
     // With more partitions, the earlier value of a key could be in another one.
     let partitions = saved.map(|graph| PhysicalPlan::from(graph).output_partitions(merges));
-    partitions.is_some_and(|count| count.is_none_or(|count| count == topic.partition_count()))
+    image.level() >= ATOMIC_REPLACEMENT_LEVEL
+        && partitions.is_some_and(|count| count.is_none_or(|count| count == topic.partition_count()))
         && savepoint.parts.values().all(|part| part.output.is_some())
         && image.pipeline_writing_to(topic.id).is_none()
+}
+
+/// For a rollback that is needed, but impossible or incomplete.
+pub(super) fn warning(topic: &str) -> Notice {
+    let message = format!(
+        "topic {topic} cannot be returned to the savepoint, so a later result stays until the pipeline changes its key. To \
+         rule that out, choose a new topic, or START FROM EARLIEST."
+    );
+    Notice::warning(Code::ExistingData, message)
 }
 
 /// What becomes of a key.
@@ -59,7 +74,9 @@ impl ChangedKeys {
     fn follows_savepoint(&self, header: &BatchHeader, offset: i64) -> bool {
         let saved = self.savepoint.pipeline.number;
         match (pipeline_of_producer(header.producer_id), task_of_producer(header.producer_id)) {
-            (Some(writer), _) if writer > saved => writer == self.successor || self.image.has_ended(writer, ""),
+            (Some(writer), _) if writer > self.savepoint.number => {
+                writer == self.successor || self.image.has_ended(writer, "")
+            }
             (Some(writer), Some(task)) if writer == saved => {
                 let sequences = self.savepoint.parts.get(&task).and_then(|part| part.output.as_ref());
                 let next = sequences

@@ -54,6 +54,7 @@ SECTIONS = {
     "partitions": Definition("Many partitions", tables.partitions, has_baseline=True, timeout_s=4 * 3600),
     "nexmark": Definition("Nexmark", tables.nexmark, has_baseline=True, timeout_s=3600),
     "windows": Definition("Windows and formats", tables.windows, cores=1, has_baseline=True),
+    "live": Definition("A live window", tables.live, has_baseline=True, timeout_s=3600),
     "history": Definition("Dashboards over a growing history", tables.history, has_baseline=True),
     "join": Definition("A join that spills", tables.join, cores=1),
     "tpch": Definition("TPC-H", tables.tpch, cores=1, environment="tpch"),

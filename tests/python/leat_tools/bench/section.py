@@ -53,6 +53,9 @@ class Sizes:
     keyed_rate: int = 5000
     keyed_warm_up_s: int = 30
     keyed_s: int = 60
+    # The load of a live window, which has the same warm-up. It is measured over whole windows.
+    live_rate: int = 20_000
+    live_s: int = 30
 
     @classmethod
     def quick(cls) -> "Sizes":
@@ -61,7 +64,8 @@ class Sizes:
             file_rows=50_000, window_rows=100_000, http_records=50_000, tiered_gb=0.1, compacted_records=50_000, load_records=50_000,
             replicated_records=30_000, requests=10_000, latency_s=2, rounds=1, load_rounds=1, pattern_events=(2000, 30_000),
             lookup_rows=2000, lookup_s=1, connector_rows=1000, snapshot_rows=10_000, restart_partitions=(10, 50), heavy_sql_pairs=1,
-            cold_records=100_000, scrub_s=2, keyed_partitions=(10,), keyed_warm_up_s=1, keyed_s=2, history_rows=(10_000, 100_000))
+            cold_records=100_000, scrub_s=2, keyed_partitions=(10,), keyed_warm_up_s=1, keyed_s=2, history_rows=(10_000, 100_000),
+            live_rate=1000, live_s=10)
 
 
 @dataclass

@@ -22,6 +22,8 @@ pub(super) struct CopyReader<'a> {
     scanned: usize,
     is_quoted: bool,
     is_escaped: bool,
+    /// That of the first line. Any other is more likely to be a part of a value than the end of its row.
+    line_end: Option<&'static [u8]>,
     expects_header: bool,
     has_all_input: bool,
     /// The data has marked its end.
@@ -45,6 +47,7 @@ impl<'a> CopyReader<'a> {
             scanned: 0,
             is_quoted: false,
             is_escaped: false,
+            line_end: None,
             expects_header: options.has_header || options.format == CopyFormat::Binary,
             has_all_input: false,
             has_ended: false,
@@ -119,7 +122,7 @@ impl<'a> CopyReader<'a> {
     }
 
     fn next_line(&mut self) -> Result<Option<Vec<Field>>> {
-        let Some(line) = self.split_line() else { return Ok(None) };
+        let Some(line) = self.split_line()? else { return Ok(None) };
         if std::mem::take(&mut self.expects_header) {
             return self.next_line();
         }
@@ -141,25 +144,33 @@ impl<'a> CopyReader<'a> {
     }
 
     /// Removes the first line, and returns it without its end.
-    fn split_line(&mut self) -> Option<BytesMut> {
-        let (&CopyOptions { format, quote, escape, .. }, mut length) = (self.options, None);
-        while let Some(&byte) = self.input.get(self.scanned).filter(|_| length.is_none()) {
-            self.scanned += 1;
+    fn split_line(&mut self) -> Result<Option<BytesMut>> {
+        let &CopyOptions { format, quote, escape, .. } = self.options;
+        let end: &[u8] = loop {
             let is_escaped = std::mem::take(&mut self.is_escaped);
-            match byte {
+            match self.input[self.scanned..] {
+                [] if self.has_all_input && !self.is_quoted && self.scanned > 0 => break b"",
+                [] | [b'\r'] if !self.has_all_input || self.scanned == self.input.len() => {
+                    self.is_escaped = is_escaped;
+                    return Ok(None);
+                }
                 _ if is_escaped => {}
-                b'\\' if format == CopyFormat::Text => self.is_escaped = true,
-                _ if format == CopyFormat::Csv && byte == quote => self.is_quoted = !self.is_quoted,
-                _ if self.is_quoted => self.is_escaped = byte == escape,
-                b'\n' => length = Some(self.scanned - 1),
+                [b'\\', ..] if format == CopyFormat::Text => self.is_escaped = true,
+                [byte, ..] if format == CopyFormat::Csv && byte == quote => self.is_quoted = !self.is_quoted,
+                [byte, ..] if self.is_quoted => self.is_escaped = byte == escape,
+                [b'\r', b'\n', ..] => break b"\r\n",
+                [b'\r', ..] => break b"\r",
+                [b'\n', ..] => break b"\n",
                 _ => {}
             }
+            self.scanned += 1;
+        };
+        if !end.is_empty() && *self.line_end.get_or_insert(end) != end {
+            return Err(malformed("the lines of COPY end in different ways: escape or quote line breaks in values"));
         }
-        let is_last = self.has_all_input && !self.is_quoted && !self.input.is_empty();
-        let length = length.or(is_last.then_some(self.scanned))?;
-        let mut line = self.input.split_to(std::mem::take(&mut self.scanned));
-        line.truncate(length - usize::from(line[..length].ends_with(b"\r")));
-        Some(line)
+        let line = self.input.split_to(std::mem::take(&mut self.scanned));
+        self.input.advance(end.len());
+        Ok(Some(line))
     }
 
     /// The value of the first field, and its length as written.

@@ -219,7 +219,8 @@ impl Socket {
         if bytes <= SMALL_MESSAGE_BYTES_MAX || self.receiving.is_some() {
             return Ok(());
         }
-        let failure = if bytes > MESSAGE_BYTES_MAX {
+        // ADBC sends the data of a COPY in parts of exactly this size.
+        let failure = if bytes - usize::from(tag == b'd') * HEADER_BYTES > MESSAGE_BYTES_MAX {
             let message =
                 format!("a message of {bytes} bytes exceeds the limit of {MESSAGE_BYTES_MAX}; split the statement");
             Failure::of_state(SqlState::PROGRAM_LIMIT_EXCEEDED, message)

@@ -101,6 +101,12 @@ def windows(results: Results) -> Iterator[Table]:
     yield Table("tumbling, CPU s per million rows", rows, "this format", "JSON")
 
 
+def live(results: Results) -> Iterator[Table]:
+    for peer in results.with_baseline("kafka"):
+        title = results.title(peer) + (" with Kafka Streams" if peer == "kafka" else "")
+        yield Table("CPU us per row", [results.row("a live window", peer, "leat", "cpu_us_per_row")], title)
+
+
 def history(results: Results) -> Iterator[Table]:
     def rows(first: str, second: str) -> list[Row]:
         return [results.row(query, first, second, "cpu_ms") for query in results.figures]

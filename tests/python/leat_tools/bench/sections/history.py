@@ -33,7 +33,7 @@ def catch_up(broker: Leat, view: str) -> None:
 
 
 def fill(broker: Leat, history: str, rows: int) -> None:
-    options = "value_format='JSON', partitions=1, retention_ms=-1"
+    options = "value_format='JSON', partitions=1, retention_ms=-1, dialect='standard'"
     sql(broker, f"""CREATE STREAM hits_{history} (k INT, v INT) WITH (kafka_topic='hits_{history}', {options});
         CREATE STREAM events_{history} (host STRING, at TIMESTAMP) WITH (kafka_topic='events_{history}', timestamp='at', {options});
         CREATE MATERIALIZED VIEW maxima_{history} AS SELECT k, MAX(v) AS largest FROM hits_{history} GROUP BY k;

@@ -4,14 +4,14 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import product
 from pathlib import Path
 
 from ...java import compile_classes
-from ...process import HZ
+from ...process import HZ, Server
 from ...workspace import ROOT
 from ..clusters import KafkaCluster, LeatCluster, cpu, create, running
 from ..disk import SlowDisk, device_writes, file_system
@@ -54,10 +54,10 @@ def java_client(cluster: Brokers, partitions: int) -> Iterator[Client]:
             process.kill()
 
 
-def jit_cpu(cluster: Brokers) -> float:
-    """The CPU time of the brokers' JIT compilers, which a long-running JVM no longer spends."""
+def jit_cpu(servers: Iterable[Server]) -> float:
+    """The CPU time of their JIT compilers, which a long-running JVM no longer spends."""
     ticks = 0
-    for server in cluster.servers.values():
+    for server in servers:
         for file in Path(f"/proc/{server.pid}/task").glob("*/stat"):
             with suppress(FileNotFoundError, ProcessLookupError):
                 name, fields = file.read_text().rsplit(") ", 1)
@@ -67,7 +67,7 @@ def jit_cpu(cluster: Brokers) -> float:
 
 def load(cluster: Brokers, client: Client, request: str, disk: SlowDisk | None) -> Figures:
     def counters() -> Figures:
-        jit_s, brokers = jit_cpu(cluster), len(cluster.servers)
+        jit_s, brokers = jit_cpu(cluster.servers.values()), len(cluster.servers)
         return {"cpu_us": 1e6 * (cpu(cluster) - jit_s), "jit_us": 1e6 * jit_s,
                 "writes": device_writes(cluster.directory) / brokers, "syncs": disk.syncs() / brokers if disk else 0}
 
