@@ -263,7 +263,8 @@ fn a_plain_window_has_the_graph_that_release_0_4_0_lowered() {
         let (statement, released) = (case[0], optimize::decode(&[&[1], case[1].as_bytes()].concat()).unwrap());
         let bind = |statement: &str| {
             let mut harness = Harness::new(NOW_MS);
-            harness.limits = released.limits;
+            // As with few partitions, which need no sequencer.
+            (harness.limits, harness.lacks_cuts) = (released.limits, true);
             harness.run(&format!("{SOURCES} {statement};")).expect(statement);
             harness.running[0].pipeline.plan.graph().expect(statement).clone()
         };
@@ -301,9 +302,9 @@ fn a_new_plan_exchanges_a_long_session_once_for_each_gap() {
 
 #[test]
 fn a_new_plan_exchanges_a_backlog_of_one_final_window_like_a_single_row() {
-    let exchanged_count = |limits: Limits, rows: usize| {
+    let exchanged_count = |limits: Limits, lacks_cuts: bool, rows: usize| {
         let mut harness = Harness::new(NOW_MS);
-        (harness.flush_rows, harness.limits) = (10, limits);
+        (harness.flush_rows, harness.limits, harness.lacks_cuts) = (10, limits, lacks_cuts);
         let query = "SELECT k, COUNT(*) AS `C` FROM s WINDOW TUMBLING (SIZE 4 SECONDS) GROUP BY k EMIT FINAL";
         harness.run(&format!("{SOURCES} CREATE TABLE o AS {query};")).unwrap();
         let value = json!({"k": "a", "t": 1_000}).to_string().into_bytes();
@@ -317,10 +318,12 @@ fn a_new_plan_exchanges_a_backlog_of_one_final_window_like_a_single_row() {
         count
     };
     let new = Limits::new(Limits::BUFFER_BYTES, None);
-    let single = exchanged_count(new, 1);
+    let single = exchanged_count(new, true, 1);
     // A backlog that ends exactly at `flush_rows` still needs its tick.
-    assert_eq!([10, 100].map(|rows| exchanged_count(new, rows)), [single; 2]);
-    assert_eq!(exchanged_count(Limits::default(), 100), single + 9);
+    assert_eq!([10, 100].map(|rows| exchanged_count(new, true, rows)), [single; 2]);
+    assert_eq!(exchanged_count(Limits::default(), true, 100), single + 9);
+    // With a sequencer, the count does not grow with the backlog either.
+    assert_eq!(exchanged_count(new, false, 100), exchanged_count(new, false, 10));
 }
 
 #[test]

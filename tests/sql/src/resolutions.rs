@@ -21,9 +21,10 @@ fn image_at(level: u32) -> Image {
 
 fn store(image: &mut Image, name: &str, text: &str, resolution: Vec<u8>) {
     let created_ms = image.statement(name).map_or(0, |old| old.created_ms + 1);
+    let keeps_state = image.statement(name).is_some();
     let (name, text, resolution) = (name.to_owned(), text.to_owned(), resolution.into());
     let record =
-        StatementStored { name, text, resolution, created_ms, replaces: true, keeps_state: true, ..Default::default() };
+        StatementStored { name, text, resolution, created_ms, replaces: true, keeps_state, ..Default::default() };
     image.apply(&Kind::StatementStored(Box::new(record)).into()).expect("a statement");
 }
 

@@ -38,23 +38,6 @@ impl ProducerIds {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::record::FeatureSet;
-    use crate::{INTEGRITY_LEVEL, Image, LEAT_FEATURE_NAME};
-
-    #[test]
-    fn a_rollback_also_skips_statement_numbers_from_level_5() {
-        for (level, next) in [(INTEGRITY_LEVEL - 1, 1), (INTEGRITY_LEVEL, 32_769)] {
-            let mut image = Image::default();
-            image.apply(&Kind::FeatureSet(FeatureSet { name: LEAT_FEATURE_NAME.to_owned(), level }).into()).unwrap();
-            image.apply(&ProducerIds::skip_record(1, 0)).unwrap();
-            assert_eq!(image.next_statement_number, next);
-        }
-    }
-}
-
 /// The producer ids of graphs start here. Those of linear plans reach it after 2^39 statements.
 pub const GRAPH_IDS: i64 = PIPELINE_IDS + (1 << 61);
 
@@ -71,4 +54,21 @@ pub fn pipeline_of_producer(producer_id: i64) -> Option<u64> {
 pub fn task_of_producer(producer_id: i64) -> Option<StagePartition> {
     let task = producer_id & PIPELINE_TASK_MASK;
     (producer_id >= GRAPH_IDS && task != PIPELINE_TASK_MASK).then_some(((task >> 20) as u32, task as i32 & 0xf_ffff))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::FeatureSet;
+    use crate::{INTEGRITY_LEVEL, Image, LEAT_FEATURE_NAME};
+
+    #[test]
+    fn a_rollback_also_skips_statement_numbers_from_level_5() {
+        for (level, next) in [(INTEGRITY_LEVEL - 1, 1), (INTEGRITY_LEVEL, 32_769)] {
+            let mut image = Image::default();
+            image.apply(&Kind::FeatureSet(FeatureSet { name: LEAT_FEATURE_NAME.to_owned(), level }).into()).unwrap();
+            image.apply(&ProducerIds::skip_record(1, 0)).unwrap();
+            assert_eq!(image.next_statement_number, next);
+        }
+    }
 }
