@@ -1,5 +1,6 @@
 """Renders the sections' tables as the results in bench/README.md, and as the headline of README.md."""
 
+import statistics
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -41,12 +42,13 @@ def render(table: Table) -> str:
     return grid([table.title, table.first, table.second, "times better" if table.has_peer else "ratio"], rows)
 
 
-def provenance(part: Part) -> str:
+def provenance(part: Part, usual_machine: str) -> str:
     saved = part.saved
+    machine = "" if machines([part]) == usual_machine else f" The machine: {machines([part])}."
     failures = f" Failed: {'; '.join(failure.split(':')[0] for failure in saved['failures'])}." if saved["failures"] else ""
     return paragraph(
         f"`just bench-page --only {part.name}`: Leat {saved['versions']['leat']} on {saved['date']}, in {saved['seconds']:.0f} s, with "
-        f"{100 * saved['stolen']:.1f} % steal time. Other processes used {saved['other_cores']:.1f} cores.{failures}")
+        f"{100 * saved['stolen']:.1f} % steal time. Other processes used {saved['other_cores']:.1f} cores.{machine}{failures}")
 
 
 def machines(parts: list[Part]) -> str:
@@ -62,11 +64,12 @@ def behind(parts: list[Part]) -> Iterator[str]:
 
 
 def body(parts: list[Part]) -> str:
-    blocks = [paragraph(f"{machines(parts)}."), "![Leat against its peers](peers.svg)"]
+    usual_machine = statistics.mode(machines([part]) for part in parts)
+    blocks = [paragraph(f"Unless a section names another machine: {usual_machine}."), "![Leat against its peers](peers.svg)"]
     if items := list(behind(parts)):
         blocks += ["### Where Leat is behind", "\n".join(items)]
     for part in parts:
-        blocks += [f"### {part.title}", provenance(part), *map(render, part.tables)]
+        blocks += [f"### {part.title}", provenance(part, usual_machine), *map(render, part.tables)]
     return "\n\n".join(blocks)
 
 
@@ -75,6 +78,7 @@ def headline_rows(parts: list[Part]) -> list[tuple[str, Row]]:
 
 
 def headline(parts: list[Part]) -> str:
+    parts = [part for part in parts if headline_rows([part])]
     dates = " and ".join(sorted({part.saved["date"] for part in parts}))
     rows = ([row.headline, peer, *map(without_range, (row.first, row.second, row.ratio))] for peer, row in headline_rows(parts))
     intro = paragraph(f"Measured on {dates}: {machines(parts)}. Below 1, Leat is behind.")

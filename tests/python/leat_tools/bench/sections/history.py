@@ -3,6 +3,7 @@
 import subprocess
 from collections.abc import Iterable
 from contextlib import ExitStack
+from datetime import datetime, timedelta
 from itertools import product
 
 from ...leat import ANY_PORT, Leat
@@ -10,7 +11,7 @@ from ..section import Section
 from .windows import sql
 
 KEYS, UPDATES = 2000, {"short": 1, "long": 80}
-HOSTS, ROWS_PER_S, END_S = 20, 10, 1_735_689_600
+HOSTS, ROWS_PER_S, END = 20, 10, datetime.fromisoformat("2025-01-01")
 RECENT = "BETWEEN TIMESTAMP '2024-12-31 23:45:00' AND TIMESTAMP '2025-01-01 00:00:00'"
 BY_TIME = "SELECT window_start AS at, host, COUNT(*) AS n FROM TABLE(TUMBLE(TABLE events_{0}, DESCRIPTOR(at), INTERVAL '10' SECOND)) GROUP BY 1, 2"
 # Name: the query for a history, and the sum of its last column.
@@ -41,8 +42,8 @@ def fill(broker: Leat, history: str, rows: int) -> None:
     for remaining in reversed(range(UPDATES[history])):
         produce(broker, f"hits_{history}", (f'{{"k":{key},"v":{key - remaining}}}' for key in range(KEYS)))
         catch_up(broker, f"maxima_{history}")
-    times = ((row, END_S * 1000 - (rows - row) * 1000 // ROWS_PER_S) for row in range(rows))
-    produce(broker, f"events_{history}", (f'{{"host":"h{row % HOSTS}","at":{time}}}' for row, time in times))
+    times = ((row, END - timedelta(seconds=(rows - row) / ROWS_PER_S)) for row in range(rows))
+    produce(broker, f"events_{history}", (f'{{"host":"h{row % HOSTS}","at":"{time}"}}' for row, time in times))
     sql(broker, f"CREATE MATERIALIZED VIEW later_{history} AS {BY_TIME.format(history)};")
     for view in "live", "later":
         catch_up(broker, f"{view}_{history}")
