@@ -68,7 +68,9 @@ def start(port: int = 5432, options: str = "") -> Iterator[Postgres]:
             shutil.chown(directory, user)
 
         def run(*command: str) -> None:
-            subprocess.run([*command, "-D", Path(directory) / "data"], user=user, cwd=directory, check=True, stdout=subprocess.DEVNULL)
+            # As a client of another server, it looks for certificates in its home directory.
+            environment = os.environ | {"HOME": directory}
+            subprocess.run([*command, "-D", Path(directory) / "data"], user=user, cwd=directory, env=environment, check=True, stdout=subprocess.DEVNULL)
 
         run("initdb", "--no-sync", "--auth=trust", "--username=postgres", "--encoding=UTF8", "--locale=C", "--lc-ctype=C.UTF-8")
         defaults = f"-F -k {directory} -p {port} -c listen_addresses= -c timezone=UTC -c statement_timeout=5s"
