@@ -45,7 +45,7 @@ def render(table: Table) -> str:
 def provenance(part: Part, usual_machine: str) -> str:
     saved = part.saved
     machine = "" if machines([part]) == usual_machine else f" The machine: {machines([part])}."
-    failures = f" Failed: {'; '.join(failure.split(':')[0] for failure in saved['failures'])}." if saved["failures"] else ""
+    failures = f" Failed: {'; '.join(dict.fromkeys(failure.split(':')[0] for failure in saved['failures']))}." if saved["failures"] else ""
     return paragraph(
         f"`just bench-page --only {part.name}`: Leat {saved['versions']['leat']} on {saved['date']}, in {saved['seconds']:.0f} s, with "
         f"{100 * saved['stolen']:.1f} % steal time. Other processes used {saved['other_cores']:.1f} cores.{machine}{failures}")
