@@ -170,6 +170,8 @@ fn foreign_files_in_a_brokers_directory_stay_whatever_it_does() {
         partition.append(batch(&["a"]));
     }
     process.kill();
+    // This includes any temporary file that the kill has left.
+    let written_by_leat = read_tree(&data);
     create_foreign_files(&data);
     for partition in [&retained, &deleted, &trimmed] {
         write(&data, format!("{}-0/README", partition.topic), b"do not touch");
@@ -185,30 +187,7 @@ fn foreign_files_in_a_brokers_directory_stay_whatever_it_does() {
         }
     }
     let mut before = read_tree(&data);
-    let is_written_by_leat = |path: &Path| {
-        let name = path.strip_prefix(&data).expect("a path below").to_string_lossy().into_owned();
-        let is_in_partition =
-            [&retained, &deleted, &trimmed].iter().any(|partition| name.starts_with(&partition.topic));
-        let is_note =
-            ["README", "notes.new", "old", "old/00000000000000000000.log"].iter().any(|note| name.ends_with(note));
-        [
-            "meta",
-            "cluster",
-            "boot",
-            "ballots",
-            "lock",
-            "incarnations",
-            "inventory",
-            "scrub",
-            "journal",
-            "journal.0",
-            "journal.1",
-        ]
-        .contains(&name.as_str())
-            || name.starts_with("__cluster_metadata")
-            || (is_in_partition && !is_note)
-    };
-    before.retain(|path, _| !is_written_by_leat(path));
+    before.retain(|path, _| !written_by_leat.contains_key(path));
     assert!(before.len() > 40, "{before:?}");
 
     let process = Process::start(&data, "127.0.0.1:0", &small_segment_settings);
