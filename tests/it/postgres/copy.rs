@@ -2,6 +2,7 @@
 
 use super::Server;
 use super::client::Client;
+use crate::harness::wait_until;
 
 #[test]
 fn text_and_csv_keep_special_values_apart() {
@@ -123,4 +124,36 @@ fn a_copy_with_a_bad_row_writes_nothing() {
     // As in ADBC's messages of 16 MiB.
     let padded = format!("{}1\n", " ".repeat((1 << 19) - 2)).repeat(32);
     assert_eq!(copy_from(&mut client, "COPY events FROM STDIN", padded.as_bytes(), 16 << 20), "C COPY 32; Z I");
+}
+
+#[test]
+fn times_are_rounded_to_the_precision_of_their_column() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.rows("CREATE TABLE t (n int, a timestamp(0), b timestamptz(4), c time(1)); CREATE TABLE u (a timestamp)");
+    client.rows("INSERT INTO t VALUES (1, '2026-01-01 10:00:00.5', '2026-01-01 10:00:00.12345Z', '10:00:00.26')");
+    let data = b"2\t2026-01-01 10:00:00.499999\t2026-01-01 10:00:00.12344Z\t10:00:00.24\n";
+    assert_eq!(copy_from(&mut client, "COPY t FROM STDIN", data, 8_192), "C COPY 1; Z I");
+    client.rows("INSERT INTO u VALUES ('2026-01-01 23:59:59.7')");
+    client.rows("INSERT INTO t (n, a) SELECT 3, a FROM u");
+    wait_until("the pipeline inserts its row", || client.rows("SELECT n FROM t").len() == 3);
+    let expected = [
+        "1|2026-01-01 10:00:01|2026-01-01 10:00:00.1235+00|10:00:00.3",
+        "2|2026-01-01 10:00:00|2026-01-01 10:00:00.1234+00|10:00:00.2",
+        "3|2026-01-02 00:00:00|NULL|NULL",
+    ];
+    assert_eq!(client.rows("SELECT * FROM t ORDER BY n"), expected);
+}
+
+#[test]
+fn a_numeric_without_a_scale_loses_digits_only_with_a_warning() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.rows("CREATE TABLE t (x numeric, y numeric(5, 2))");
+    client.check(&[
+        ("INSERT INTO t VALUES (1e-20, 1.239), (NULL, NULL), (DEFAULT, 1), ('0.5', 1)", "C INSERT 0 4; Z I"),
+        ("INSERT INTO t VALUES (1e-25, 1)", "N 01000; C INSERT 0 1; Z I"),
+    ]);
+    assert_eq!(copy_from(&mut client, "COPY t FROM STDIN", b"0.25\t1\n", 8_192), "C COPY 1; Z I");
+    assert_eq!(copy_from(&mut client, "COPY t FROM STDIN", b"1e-25\t1\n", 8_192), "N 01000; C COPY 1; Z I");
 }

@@ -347,6 +347,9 @@ pub struct DefinitionColumn {
     pub coercions: Vec<Option<super::Coercion>>,
     /// `json`, `real` or `varchar`, with its length, if the column or its elements were declared as that.
     pub pg_type: Option<(PgType, Option<i64>)>,
+    /// The digits after the second to which `INSERT` rounds a time, if its type has more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_digits: Option<u32>,
 }
 
 impl DefinitionColumn {
@@ -367,6 +370,7 @@ impl DefinitionColumn {
             is_read_as_text: false,
             coercions: Vec::new(),
             pg_type: None,
+            time_digits: None,
         }
     }
 }

@@ -155,6 +155,8 @@ pub struct Corrections {
     pub rounds_to_scale: bool,
     /// `INTERVAL '1.25' SECOND(2, 1)` is rounded to its precision.
     pub rounds_intervals: bool,
+    /// In the postgresql dialect, `INSERT` rounds a time to the precision of its column.
+    pub rounds_inserted_times: bool,
     /// A batch query can call `RANDOM()`.
     pub has_random: bool,
     /// Java's time patterns can format weeks.
@@ -254,6 +256,7 @@ impl Corrections {
             has_ascii_classes: revision >= 1,
             rounds_to_scale: revision >= 1,
             rounds_intervals: revision >= 1,
+            rounds_inserted_times: revision >= 1,
             has_random: revision >= 1,
             formats_weeks: revision >= 1,
             has_quoted_calls: revision >= 1,

@@ -88,7 +88,7 @@ pub(super) fn values(
         ));
     }
     let assignment = |column: &Option<usize>| {
-        column.filter(|_| rules.has_postgres_types).map(|at| Assignment::to(&definition.columns[at].exact_type()))
+        column.filter(|_| rules.has_postgres_types).map(|at| Assignment::to(&definition.columns[at]))
     };
     let assignments: Vec<_> = column_indexes.iter().map(assignment).collect();
     let can_widen = catalog.can_widen(&definition.name) == Some(true)

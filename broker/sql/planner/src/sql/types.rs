@@ -29,6 +29,8 @@ pub struct TypeName {
     pub is_extension: bool,
     /// It is or contains a time with a precision of at most 3.
     pub has_millis_precision: bool,
+    /// The precision of the time or interval that it is, or that its elements are.
+    pub time_digits: Option<u32>,
     /// It is or contains a `TIMESTAMP` that says nothing of a zone.
     pub has_bare_timestamp: bool,
     /// It is `SERIAL` or `BIGSERIAL`.
@@ -47,6 +49,7 @@ impl TypeName {
         precision: None,
         is_extension: false,
         has_millis_precision: false,
+        time_digits: None,
         has_bare_timestamp: false,
         is_serial: false,
         pg_type: None,
@@ -234,6 +237,7 @@ fn parse_decimal(cursor: &mut Cursor<'_>) -> Result<LogicalType, Error> {
 fn parse_precision(cursor: &mut Cursor<'_>, data_type: Type, spelling: &mut TypeName) -> Result<LogicalType, Error> {
     let digits = peek_size(cursor);
     spelling.has_millis_precision |= matches!(digits, Some(..=3));
+    spelling.time_digits = digits.and_then(|digits| u32::try_from(digits).ok());
     skip_size(cursor, LogicalType::from(if digits > Some(3) { data_type.in_micros() } else { data_type }))
 }
 

@@ -31,6 +31,7 @@ pub(in crate::compile) fn insert(
     let target = resolve_target(into, catalog)?;
     if query.limit.is_none()
         && session.rules(target.dialect).zone.is_utc()
+        && !rounds_times(target, session)
         && !target.is_changelog()
         && target.connector.is_none()
         && target.row_checks().is_empty()
@@ -68,6 +69,9 @@ pub(in crate::compile) fn insert(
         binder.omit_empty_records(&mut selection, &omitted);
     }
     binder.assign_zones(&mut selection, target, columns, query)?;
+    if rounds_times(target, session) {
+        round_times(&mut selection, target, columns)?;
+    }
     match_columns(&mut selection, target, columns, query, session, context)?;
     binder.filter(&mut selection.relation, target.field_checks(&selection.fields.key, &selection.fields.value))?;
     if accepts_changes && !binder.is_flat {
@@ -117,6 +121,23 @@ impl Binder<'_> {
         }
         Ok(())
     }
+}
+
+fn rounds_times(target: &Definition, session: &Session) -> bool {
+    session.rules(target.dialect).has_postgres_times && target.columns.iter().any(|it| it.time_digits.is_some())
+}
+
+/// Rounds times to the precision of their columns.
+fn round_times(selection: &mut Selection, target: &Definition, columns: &[Identifier]) -> Result<(), Error> {
+    let columns = crate::compile::insert::resolve_columns(columns, target)?;
+    for (index, (field, column)) in selection.fields.selected().into_iter().zip(columns).enumerate() {
+        let digits = column.and_then(|it| target.columns[it].time_digits);
+        if digits.is_some() && matches!(field.data_type.in_millis(), Type::Timestamp | Type::Time) {
+            let rounded = crate::compile::time::round_to(field.expr, &field.data_type, digits);
+            selection.fields.replace(index, TypedExpr::new(rounded, field.data_type));
+        }
+    }
+    Ok(())
 }
 
 fn append_only_error(query: &Query, target: &Definition) -> Error {

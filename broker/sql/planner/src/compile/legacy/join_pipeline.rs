@@ -103,6 +103,7 @@ fn combined_row(stream: &Definition, table: &Definition) -> Definition {
             is_read_as_text: column.is_read_as_text,
             coercions: Vec::new(),
             pg_type: column.pg_type,
+            time_digits: None,
         });
     }
     Definition {

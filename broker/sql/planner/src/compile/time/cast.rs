@@ -136,8 +136,13 @@ pub(in crate::compile) fn typed_literal(
 /// Rounds to the precision of `TIMESTAMP(p)` or `TIME(p)`, as PostgreSQL does.
 fn with_precision(time: Expr, to: &Type, name: &ast::DataType, rules: DialectRules) -> Expr {
     let rounds = rules.has_postgres_times || (rules.is_strict && to.is_timestamp());
+    round_to(time, to, written_precision(name).filter(|_| rounds))
+}
+
+/// Rounds a timestamp or a time to some digits after the second.
+pub(in crate::compile) fn round_to(time: Expr, to: &Type, precision: Option<u32>) -> Expr {
     let (digits, units_per_ms) = if to.is_micros() { (6, MICROS_PER_MS) } else { (3, 1) };
-    let Some(precision) = written_precision(name).filter(|it| *it < digits && rounds) else { return time };
+    let Some(precision) = precision.filter(|it| *it < digits) else { return time };
     let origin = if to.is_timestamp() { POSTGRES_EPOCH_MS * units_per_ms } else { 0 };
     call_for(to, "ROUND_TIME", [time, int(10_i64.pow(digits - precision)), int(origin)])
 }

@@ -22,7 +22,7 @@ mod zoned_call;
 pub(super) use arithmetic::{add_months, operator};
 pub(super) use cast::{
     align_difference, align_literals, align_operands, cast, convert, displayed, interval_as_text, round_literal,
-    typed_literal,
+    round_to, typed_literal,
 };
 pub(super) use clock::{CLOCK, CLOCK_USAGE, clock_comparisons, current_time, is_clock_call, selects_clock};
 pub(super) use function::compile_call;
