@@ -80,6 +80,11 @@ pub(crate) trait Operator: Debug + Send {
     /// Processes rows of an input.
     fn on_rows(&mut self, port: usize, rows: &Batch, cx: &mut Context<'_>) -> StepResult;
 
+    /// Whether [`Operator::on_rows`] would only copy these rows to its output. Then it is not called.
+    fn forwards(&self, _rows: &Batch) -> bool {
+        false
+    }
+
     /// Called when `cx.inputs` has advanced. The output's progress advances once this is done.
     fn on_progress(&mut self, _cx: &mut Context<'_>) -> StepResult {
         Ok(Step::Done)
@@ -184,6 +189,8 @@ pub(crate) struct Setup {
     pub(crate) is_changing: Vec<bool>,
     /// If the first input has upserts: the columns that are true for a deletion.
     pub(crate) deletion_columns: Vec<usize>,
+    /// The column of the first input that has the time of each row's [`Meta`].
+    pub(crate) time_column: Option<usize>,
     /// The fields of [`Graph`](leat_plan::graph::Graph) with these names.
     pub(crate) is_lowered: bool,
     pub(crate) reconciles_tables: bool,

@@ -4,7 +4,7 @@
 use std::cell::OnceCell;
 use std::ops::Range;
 
-use leat_rows::chunk::{Chunk, Selection, is_selected};
+use leat_rows::chunk::{CHUNK_ROWS, Chunk, Selection, is_selected};
 use leat_rows::{Batch, Row};
 use leat_values::expr::{EvalError, Expr, SuppressedFailures};
 use leat_values::value::Value;
@@ -88,6 +88,18 @@ impl Projection {
             }
         }
         ChunkResults { passing, failed: scope.failed, vectors }
+    }
+
+    /// Whether the output for some rows is those rows.
+    pub(crate) fn keeps_all(&self, rows: &Batch) -> bool {
+        let is_identity = self.copied_columns.as_ref().is_some_and(|(it, _)| it.iter().copied().eq(0..rows.arity()));
+        let passes = |chunk: Chunk<'_>| {
+            let results = self.evaluate(chunk);
+            results.failed == 0 && results.passing == chunk.all()
+        };
+        // The last chunk overlaps the one before, so that it is never too short.
+        let mut starts = (0..rows.len()).step_by(CHUNK_ROWS).map(|it| it.min(rows.len().saturating_sub(CHUNK_ROWS)));
+        is_identity && (self.filters.is_empty() || starts.all(|first| rows.chunk(first).is_some_and(passes)))
     }
 
     /// Appends all passing rows of a chunk, or returns false if each needs [`Projection::apply_with`].

@@ -96,6 +96,7 @@ impl StageConfig {
                 inputs: node.inputs.iter().map(|&input| graph.nodes[input].columns.clone()).collect(),
                 is_changing: node.inputs.iter().map(|&input| changing[input]).collect(),
                 deletion_columns: node.inputs.first().map_or_else(Vec::new, |&it| deletion_columns[it].clone()),
+                time_column: node.inputs.first().and_then(|&input| super::scan_columns::time_column(graph, input)),
                 is_lowered: graph.is_lowered,
                 reconciles_tables: graph.reconciles_tables,
                 is_batch: graph.is_batch,
@@ -116,6 +117,9 @@ impl StageConfig {
 
 impl Dataflow {
     pub(super) fn new(config: &StageConfig) -> Result<Dataflow, PlanError> {
+        let graph =
+            super::scan_columns::without_projections(&config.graph).map_or_else(|| config.graph.clone(), Arc::new);
+        let config = &StageConfig { graph, ..config.clone() };
         let (graph, mut vertices) = (&config.graph, Vec::<Vertex>::new());
         let (setup_of, warnings) = (config.setups(), Warnings::default());
         for (id, node) in graph.nodes.iter().enumerate() {
@@ -203,13 +207,17 @@ impl Dataflow {
         if batch.is_empty() {
             return batch_pool::recycle(batch);
         }
+        self.send_shared_rows(vertex, Arc::new(batch));
+    }
+
+    fn send_shared_rows(&mut self, vertex: usize, batch: Arc<Batch>) {
         let (mut added, mut retracted) = (0_u64, 0_u64);
         for meta in batch.metas() {
             added = added.saturating_add(meta.weight.max(0).unsigned_abs());
             retracted = retracted.saturating_add(meta.weight.min(0).unsigned_abs());
         }
         let (before, after) = self.vertices.split_at_mut(vertex + 1);
-        let (producer, batch) = (&mut before[vertex], Arc::new(batch));
+        let producer = &mut before[vertex];
         producer.counts.added_out = producer.counts.added_out.saturating_add(added);
         producer.counts.retracted_out = producer.counts.retracted_out.saturating_add(retracted);
         for &(consumer, port) in &producer.consumers {
@@ -285,7 +293,12 @@ impl Dataflow {
             inputs[*port] = *progress;
         }
         let mut cx = Context { out: &mut out, state, inputs, counts, side, emissions };
+        let mut forwarded = None;
         let step = match events.front() {
+            Some(Event::Rows(_, rows)) if operator.forwards(rows) => {
+                forwarded = Some(rows.clone());
+                Step::Done
+            }
             Some(Event::Rows(port, rows)) => operator.on_rows(*port, rows, &mut cx)?,
             Some(Event::Progress(..)) => operator.on_progress(&mut cx)?,
             Some(Event::Flush(flush)) => operator.on_flush(*flush, &mut cx)?,
@@ -299,6 +312,9 @@ impl Dataflow {
             None => operator.early_watermark().map(|watermark| Progress { watermark, ..Progress::min_of(inputs) }),
         };
         self.send_rows(index, out);
+        if let Some(rows) = forwarded {
+            self.send_shared_rows(index, rows);
+        }
         if let Some(progress) = progress {
             self.send_progress(index, progress);
         }

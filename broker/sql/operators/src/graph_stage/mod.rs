@@ -15,6 +15,7 @@ mod receiver;
 mod rejected_upserts;
 mod report;
 mod scan;
+mod scan_columns;
 mod scan_decoder;
 mod upgrade;
 

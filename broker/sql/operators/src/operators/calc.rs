@@ -72,6 +72,10 @@ impl Operator for CalcOperator {
         }
     }
 
+    fn forwards(&self, rows: &Batch) -> bool {
+        self.next_row == 0 && self.projection.keeps_all(rows)
+    }
+
     fn memory_bytes(&self) -> usize {
         self.projection_bytes.saturating_sub(UNCHARGED_BYTES)
     }

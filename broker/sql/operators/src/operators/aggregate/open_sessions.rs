@@ -94,9 +94,6 @@ impl OpenSessions {
 
     /// Whether a session of the key ends within these times.
     pub(super) fn any_ends(&mut self, state: &mut Store, key: &[u8], from: i64, to: i64) -> Result<bool, StageError> {
-        if from > to {
-            return Ok(false);
-        }
         let sessions = self.keys.get(key).map_or(&[][..], Vec::as_slice);
         let in_memory = sessions.get(sessions.partition_point(|session| session.end < from)).copied();
         Ok([in_memory, self.spilled.first(state, key, from)?].iter().flatten().any(|session| session.end <= to))

@@ -25,6 +25,8 @@ type Assigned = Result<Option<(i64, WindowRange)>, StageError>;
 pub(super) struct PartialPhase {
     keys: Vec<usize>,
     time: usize,
+    /// Then that column need not be decoded.
+    has_time_in_meta: bool,
     windowing: Windowing,
     arguments: Arguments,
     buffer: Buffer,
@@ -61,6 +63,7 @@ impl PartialPhase {
         Ok(PartialPhase {
             keys: plan.keys.clone(),
             time: plan.window.as_ref().map_or(0, |window| window.time),
+            has_time_in_meta: plan.window.as_ref().is_some_and(|window| setup.time_column == Some(window.time)),
             windowing,
             arguments: Arguments::new(&plan.calls),
             buffer: Buffer::new(Calls::new(&plan.calls)?, plan.is_batch, setup.limits),
@@ -82,6 +85,11 @@ impl PartialPhase {
     }
 
     #[inline(always)]
+    fn time_of(&self, row: Row<'_>, meta: &Meta) -> Option<i64> {
+        if self.has_time_in_meta { Some(meta.time) } else { row.int(self.time) }
+    }
+
+    #[inline(always)]
     fn assign(&mut self, row: Row<'_>, meta: &Meta, input_watermark: i64, cx: &mut Context<'_>) -> Assigned {
         let (rows, (slice, windows)) = (meta.weight.max(0).unsigned_abs(), self.slice);
         if !self.windowing.has_windows() {
@@ -91,7 +99,7 @@ impl PartialPhase {
         // Most rows are in the slice of the previous one, and in time for all its windows.
         if windows.count > 0
             && self.windowing.closed_until(input_watermark.max(meta.watermark)) < windows.first.end
-            && row.int(self.time).is_some_and(|time| (slice.start..slice.end).contains(&time))
+            && self.time_of(row, meta).is_some_and(|time| (slice.start..slice.end).contains(&time))
         {
             cx.counts.assigned += rows * windows.count;
             self.first_end = self.first_end.min(windows.first.end);
@@ -103,11 +111,11 @@ impl PartialPhase {
     #[inline(never)]
     fn assign_windows(&mut self, row: Row<'_>, meta: &Meta, cx: &mut Context<'_>) -> Assigned {
         let (rows, watermark) = (meta.weight.max(0).unsigned_abs(), cx.watermark_at(meta));
-        let closed_until = self.windowing.closed_until(watermark);
+        let (closed_until, time) = (self.windowing.closed_until(watermark), self.time_of(row, meta));
         let (time, slice, open, first_end, missed_count, missed) = match &self.windowing.shape {
             Shape::None => return Ok(None),
             Shape::Slices(slicer) => {
-                let Some(time) = event_time(row, self.time, meta, cx) else { return Ok(None) };
+                let Some(time) = time.or_else(|| event_time(row, self.time, meta, cx)) else { return Ok(None) };
                 if !(self.slice.0.start..self.slice.0.end).contains(&time) {
                     let slice = slicer.slice(time);
                     self.slice = (slice, slicer.window_range(slice));
@@ -120,7 +128,7 @@ impl PartialPhase {
                 (time, slice.start, open, open.first.end, closed, missed)
             }
             &Shape::Sessions { gap_ms } => {
-                let Some(time) = event_time(row, self.time, meta, cx) else { return Ok(None) };
+                let Some(time) = time.or_else(|| event_time(row, self.time, meta, cx)) else { return Ok(None) };
                 let first = Span { start: time, end: time.saturating_add(gap_ms) };
                 let pruned_until =
                     if self.has_exact_triggers { self.windowing.closed_until(cx.watermark()) } else { closed_until };
@@ -133,7 +141,11 @@ impl PartialPhase {
                 let (is_open, first_end) =
                     (first_end.is_some(), first_end.filter(|_| self.defers_sessions).unwrap_or(time));
                 // The rows of an interval as long as the gap all belong to one session.
-                let slice = floor(time, gap_ms.max(1), 0);
+                if !(self.slice.0.start..self.slice.0.end).contains(&time) {
+                    let start = floor(time, gap_ms.max(1), 0);
+                    self.slice.0 = Span { start, end: start.saturating_add(gap_ms.max(1)) };
+                }
+                let slice = self.slice.0.start;
                 let open = WindowRange { first, count: u64::from(is_open) };
                 (time, slice, open, first_end, u64::from(!is_open), if is_open { Vec::new() } else { vec![first] })
             }
@@ -155,10 +167,10 @@ impl PartialPhase {
 
     /// Whether the final phase must act on a row's watermark before it gets the row: to emit a window
     /// that the row updates, or to close a session that the row would extend.
-    #[inline(never)]
+    #[inline]
     fn follows_trigger(&mut self, row: Row<'_>, meta: &Meta, cx: &mut Context<'_>) -> Result<bool, StageError> {
         let watermark = cx.watermark_at(meta);
-        let Some(time) = row.int(self.time).filter(|time| *time <= watermark) else { return Ok(false) };
+        let Some(time) = self.time_of(row, meta).filter(|time| *time <= watermark) else { return Ok(false) };
         let (is_on_time, closed_until) = (self.windowing.emit == Emit::OnTime, self.windowing.closed_until(watermark));
         Ok(match &self.windowing.shape {
             Shape::Slices(slicer) if is_on_time => {
@@ -167,13 +179,10 @@ impl PartialPhase {
             }
             Shape::Sessions { .. } => {
                 let from = time.max(self.windowing.closed_until(cx.watermark()).saturating_add(1));
+                let to = self.windowing.fired_until(watermark);
                 (is_on_time && time < watermark)
-                    || self.sessions.any_ends(
-                        cx.state,
-                        row.key_in(&self.keys, &mut self.key),
-                        from,
-                        self.windowing.fired_until(watermark),
-                    )?
+                    || (from <= to
+                        && self.sessions.any_ends(cx.state, row.key_in(&self.keys, &mut self.key), from, to)?)
             }
             Shape::None | Shape::Slices(_) => false,
         })
@@ -186,8 +195,11 @@ impl PartialPhase {
         }
         let (slice, windows) = self.slice;
         let watermark = chunk.metas.iter().fold(input_watermark, |watermark, meta| watermark.max(meta.watermark));
-        let is_in_slice =
-            |index| chunk.row(index).int(self.time).is_some_and(|time| (slice.start..slice.end).contains(&time));
+        let is_in_slice = |index: usize| {
+            let time =
+                if self.has_time_in_meta { Some(chunk.metas[index].time) } else { chunk.row(index).int(self.time) };
+            time.is_some_and(|time| (slice.start..slice.end).contains(&time))
+        };
         let is_open = windows.count > 0 && self.windowing.fired_until(watermark) < windows.first.end;
         (is_open && (0..chunk.metas.len()).all(is_in_slice)).then_some((slice.start, windows))
     }
