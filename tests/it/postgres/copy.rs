@@ -157,3 +157,18 @@ fn a_numeric_without_a_scale_loses_digits_only_with_a_warning() {
     assert_eq!(copy_from(&mut client, "COPY t FROM STDIN", b"0.25\t1\n", 8_192), "C COPY 1; Z I");
     assert_eq!(copy_from(&mut client, "COPY t FROM STDIN", b"1e-25\t1\n", 8_192), "N 01000; C COPY 1; Z I");
 }
+
+#[test]
+fn assigned_values_fit_the_declared_type() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.rows("CREATE TABLE t (a timestamp(0)[], b time(1)[], c time(1), s varchar(3))");
+    client.rows("INSERT INTO t VALUES ('{\"2024-01-01 10:00:00.6\"}', '{10:00:00.26}', '23:59:59.94', 'äb   ')");
+    assert_eq!(client.rows("SELECT a, b, c, s FROM t"), ["{\"2024-01-01 10:00:01\"}|{10:00:00.3}|23:59:59.9|äb "]);
+    client.check(&[
+        ("INSERT INTO t (c) VALUES ('23:59:59.96')", "E 22008; Z I"),
+        ("SELECT '23:59:59.96'::time(1)", "E 22008; Z I"),
+    ]);
+    let types = "SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum IN (1, 3) ORDER BY attnum";
+    assert_eq!(client.rows(types), ["timestamp(0) without time zone[]", "time(1) without time zone"]);
+}

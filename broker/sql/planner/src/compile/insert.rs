@@ -137,10 +137,14 @@ pub(super) fn values(
                 }
             }
             if let Some((_, Some(length))) = column.and_then(|at| definition.columns[at].pg_type)
-                && value.as_str().is_some_and(|text| text.trim_end_matches(' ').chars().count() as i64 > length)
+                && let Some(text) = value.as_str()
+                && let Some((end, _)) = text.char_indices().nth(length as usize)
             {
-                let message = format!("this value is too long for VARCHAR({length})");
-                return Err(Error::of(SqlState::STRING_DATA_RIGHT_TRUNCATION, location_of(expr), message));
+                if text[end..].bytes().any(|byte| byte != b' ') {
+                    let message = format!("this value is too long for VARCHAR({length})");
+                    return Err(Error::of(SqlState::STRING_DATA_RIGHT_TRUNCATION, location_of(expr), message));
+                }
+                value = Value::string(&text[..end]);
             }
             size.add(value.memory_bytes());
             match column {

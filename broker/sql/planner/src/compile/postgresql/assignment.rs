@@ -101,7 +101,7 @@ fn type_name(column: &LogicalType, time_digits: Option<u32>) -> Option<String> {
     let name = PgType::of(column).sql_name();
     match (column, column.data_type()) {
         (LogicalType::Array(element), _) if PgType::of(column) != PgType::JSONB => {
-            Some(format!("{}[]", type_name(element, None)?))
+            Some(format!("{}[]", type_name(element, time_digits)?))
         }
         (_, Type::Array(_) | Type::Map(..) | Type::Struct(_)) => None,
         (_, Type::Decimal(precision, scale)) => Some(format!("numeric({precision}, {scale})")),

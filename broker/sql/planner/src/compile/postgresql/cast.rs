@@ -214,8 +214,9 @@ fn can_cast(from: &Type, to: &Type) -> bool {
 /// Fails unless the text that PostgreSQL has for a value is known.
 pub(super) fn check_text(value: &Operand, at: Location) -> Result<(), Error> {
     if value.scale == Scale::Padded || value.data_type == Type::Array(Type::Decimal(DIGITS_MAX, WIDE_SCALE).into()) {
-        let error =
-            Error::unsupported(at, "the scale of this NUMERIC is not known after an aggregate, a subquery or an array");
+        let message = "the scale of this NUMERIC is not known in a column without one, or after an aggregate, a subquery \
+                       or an array";
+        let error = Error::unsupported(at, message);
         return Err(error.expected("ROUND(x, places) or TRIM_SCALE(x)"));
     }
     if can_cast(&value.data_type, &Type::String) { Ok(()) } else { Err(impossible(value, &Kind::Text.into(), at)) }

@@ -101,7 +101,8 @@ pub(super) fn add_columns(
         let data_type = if is_proctime(column) { Type::Timestamp } else { data_type };
         let logical_type = logical::declared(&column.data_type, &data_type, rules);
         let pg_type = column.data_type.pg_type.map(|it| (it, column.data_type.length.map(|(length, _)| length)));
-        let is_time = matches!(data_type.in_millis(), Type::Timestamp | Type::Time);
+        let element = if let Type::Array(element) = &data_type { element } else { &data_type };
+        let is_time = matches!(element.in_millis(), Type::Timestamp | Type::Time);
         let is_rounded = is_time && rules.has_postgres_times && rules.corrections.rounds_inserted_times;
         let time_digits = column.data_type.time_digits.filter(|digits| is_rounded && *digits < 6 && *digits != 3);
         let column = DefinitionColumn::new(name, logical_type, origin);

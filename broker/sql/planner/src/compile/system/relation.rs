@@ -76,7 +76,7 @@ impl Relation {
         let columns = visible().map(|(index, column)| Column {
             name: column.name.clone(),
             pg_type: PgType::of(&column.exact_type()),
-            modifier: PgType::modifier(&column.exact_type()),
+            modifier: column.time_digits.map_or_else(|| PgType::modifier(&column.exact_type()), u32::cast_signed),
             // The key of a group can be null.
             is_not_null: definition.refuses_null(index) || (key.contains(&index) && !definition.materialized),
         });

@@ -104,7 +104,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
     internal(&["ROUND_TIME"], &[Any, Integer, Any], |v| {
         // Halves round away from the origin.
         let (unit, distance) = (int(v, 1).max(1), time_arg(v, 0)? - time_arg(v, 2)?);
-        timestamp(Some(int(v, 2) + (distance + distance.signum() * (unit / 2)) / unit * unit))
+        let rounded = int(v, 2) + (distance + distance.signum() * (unit / 2)) / unit * unit;
+        check_rounded(rounded, int(v, 2), DAY_MS)?;
+        timestamp(Some(rounded))
     }),
     internal(&["AGE_MONTHS"], &[Timestamp; 2], |v| Ok(Value::Int(age(time_arg(v, 0)?, time_arg(v, 1)?, 1).0))),
     internal(&["AGE_REMAINDER"], &[Timestamp; 2], |v| Ok(Value::Int(age(time_arg(v, 0)?, time_arg(v, 1)?, 1).1))),
@@ -118,6 +120,15 @@ pub(super) static FUNCTIONS: &[Function] = &[
         timestamp(named_zone(str_arg(v, 1))?.to_ambiguous_timestamp(local).later().ok().map(|it| it.as_millisecond()))
     }),
 ];
+
+/// Only a time of day is rounded from the origin 0.
+pub(super) fn check_rounded(time: i64, origin: i64, day: i64) -> Result<(), EvalError> {
+    if (time, origin) == (day, 0) {
+        let message = "the time rounds to 24:00:00, which is not supported; use a higher precision";
+        return Err(EvalError::of(SqlState::DATETIME_FIELD_OVERFLOW, message));
+    }
+    Ok(())
+}
 
 pub(super) const fn listed(
     names: &'static [&'static str],

@@ -2,7 +2,7 @@
 //! of such a time, and puts the further digits back with `WITH_MICROS`.
 
 use super::Parameter::{Any, Integer, Text, Timestamp};
-use super::calendar::{bucket, int, internal, listed};
+use super::calendar::{bucket, check_rounded, int, internal, listed};
 use super::time_text::{TRY_FUNCTIONS, mismatch, parse, strictly, with_pattern};
 use super::{Arguments, EvalResult, Function, Returns, str_arg, string_result};
 use crate::SqlState;
@@ -65,7 +65,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
         // Halves round away from the origin.
         let [time, unit, origin] = [int(v, 0), int(v, 1).max(1), int(v, 2)].map(i128::from);
         let distance = time - origin;
-        timestamp((origin + (distance + distance.signum() * (unit / 2)) / unit * unit).try_into().ok())
+        let rounded = (origin + (distance + distance.signum() * (unit / 2)) / unit * unit).try_into().ok();
+        rounded.map_or(Ok(()), |rounded| check_rounded(rounded, int(v, 2), DAY_MICROS))?;
+        timestamp(rounded)
     }),
     internal(&["TEXT_TO_INTERVAL_MICROS"], &[Text], |v| {
         parse(v, "INTERVAL of a fixed length", |it| Interval::parse(it).filter(|it| it.months == 0)?.fixed_micros())
