@@ -11,15 +11,18 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.common.serialization.StringSerializer;
+import org.apache.kafka.common.utils.Bytes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.KeyValue;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse;
 import org.apache.kafka.streams.kstream.Consumed;
-import org.apache.kafka.streams.kstream.EmitStrategy;
 import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Produced;
+import org.apache.kafka.streams.kstream.Suppressed;
 import org.apache.kafka.streams.kstream.TimeWindows;
+import org.apache.kafka.streams.state.BuiltInDslStoreSuppliers;
+import org.apache.kafka.streams.state.WindowStore;
 
 /** A steady load, and the Kafka Streams application that sums it in windows. Both run until they are killed. */
 public class LiveWindow {
@@ -57,17 +60,22 @@ public class LiveWindow {
   static void streams(String bootstrap, String stateDirectory) {
     var mapper = new ObjectMapper();
     var builder = new StreamsBuilder();
+    Materialized<String, byte[], WindowStore<Bytes, byte[]>> store = Materialized.with(Serdes.String(), Serdes.ByteArray());
+    store.withStoreType(BuiltInDslStoreSuppliers.IN_MEMORY);
     builder.stream("events", Consumed.with(Serdes.String(), Serdes.ByteArray()))
         .groupByKey()
         .windowedBy(TimeWindows.ofSizeAndGrace(WINDOW, Duration.ofSeconds(1)))
-        .emitStrategy(EmitStrategy.onWindowClose())
-        .aggregate(() -> new byte[16], (user, row, sums) -> add(sums, parse(mapper, row)), Materialized.with(Serdes.String(), Serdes.ByteArray()))
+        .aggregate(() -> new byte[16], (user, row, sums) -> add(sums, parse(mapper, row)), store)
+        // Unlike EmitStrategy.onWindowClose(), this keeps the record cache, so the changelog gets one update per key and commit.
+        .suppress(Suppressed.untilWindowCloses(Suppressed.BufferConfig.unbounded()))
         .toStream()
         .map((window, sums) -> KeyValue.pair(window.key() + "@" + window.window().start(), toJson(ByteBuffer.wrap(sums))))
         .to("sums", Produced.with(Serdes.String(), Serdes.String()));
     var config = new Properties();
     config.putAll(Map.of("application.id", "live", "bootstrap.servers", bootstrap, "state.dir", stateDirectory,
         "processing.guarantee", "exactly_once_v2", "replication.factor", 3));
+    // On two cores, a commit of 32 tasks takes longer than the default of 100 ms, and leaves no time for rows.
+    config.put("commit.interval.ms", 2000);
     var streams = new KafkaStreams(builder.build(), config);
     streams.setStateListener((state, previous) -> System.out.println(state));
     streams.setUncaughtExceptionHandler(error -> {
