@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use std::vec::IntoIter;
 
 use leat_pipeline::operator::{Control, LeaderClocks, Tick};
-use leat_plan::graph::BROADCAST_TARGETS_MAX;
+use leat_plan::Stage;
+use leat_plan::graph::{BROADCAST_TARGETS_MAX, NodeKind};
 use tokio::sync::Notify;
 
 use super::stall::STALL_POLL_INTERVAL;
@@ -16,6 +17,10 @@ use leat_node::clock::pipeline_ms;
 
 /// How often an idle partition checks the watermarks of the others.
 pub(super) const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The source stage of a window with `EMIT FINAL` reads new records at most this often. It only buffers them, and waking
+/// up costs more than the few rows of a small batch.
+const BUFFERED_READ_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A flush writes to every target. One that cannot cause a result waits this long for each of them, so that
 /// the writes of a pipeline grow with its partitions, and not with their square.
@@ -115,6 +120,10 @@ impl ActiveTask<'_> {
         }
         let mut routes = self.task.routes.clone();
         routes.mark_unchanged();
+        let next_read_at = self.last_data_at + BUFFERED_READ_INTERVAL;
+        if Instant::now() < next_read_at && self.only_buffers_rows() {
+            tokio::time::sleep_until(next_read_at.into()).await;
+        }
         let delays = [
             self.tick_delay(),
             self.idle_advance_delay(),
@@ -140,6 +149,13 @@ impl ActiveTask<'_> {
         }
         self.forward_watermarks().await;
         self.advance_if_idle().await
+    }
+
+    fn only_buffers_rows(&self) -> bool {
+        let role = &self.task.role;
+        let Some(graph) = role.pipeline.plan.graph().filter(|_| role.stage == Stage::Source) else { return false };
+        let mut nodes = graph.nodes.iter().filter(|node| node.stage == 0);
+        nodes.any(|node| matches!(&node.kind, NodeKind::Aggregate(aggregate) if graph.limits.defers(aggregate)))
     }
 
     pub(super) async fn tick(&mut self) -> Result<(), TaskExit> {
