@@ -89,8 +89,10 @@ async fn dropping_a_sink_deletes_its_topics_and_warns_of_undelivered_rows() {
     // A pipeline shares the rejected topic with the connector.
     fixture.execute("CREATE TABLE numbers (n INT); INSERT INTO alerts SELECT n FROM numbers").await;
     assert_errors(&mut fixture, &[("DROP TABLE alerts", "writes to alerts")]).await;
-    let output = fixture.output("TERMINATE ALL; PAUSE alerts; INSERT INTO alerts VALUES (3); DROP TABLE alerts").await;
-    assert!(output.contains("not delivered are discarded"), "{output}");
+    let output = fixture.output("TERMINATE ALL; PAUSE alerts; INSERT INTO alerts VALUES (3)").await;
+    assert!(output.contains("paused"), "{output}");
+    let output = fixture.output("DROP TABLE alerts DELETE TOPIC").await;
+    assert!(output.contains("not delivered") && output.contains("are discarded"), "{output}");
     assert_no_topics(&mut fixture).await;
     fixture.execute(ALERTS).await;
     fixture.execute("DROP TABLE alerts; DROP CONNECTION hook; DROP CONNECTION IF EXISTS hook").await;

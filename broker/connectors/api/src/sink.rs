@@ -48,6 +48,10 @@ pub trait SinkInput {
     /// after one have been deleted.
     async fn seek(&mut self, positions: &[Position]) -> Result<bool>;
 
+    /// Continues at the start. Up to the positions that the target has `applied`, it omits the keys that end deleted,
+    /// because a row that the target has for one is somebody else's.
+    async fn replay(&mut self, applied: &[Position]) -> Result<()>;
+
     /// Waits for at least one change. The changes of a key are in order, and their size is bounded.
     /// Records that cannot be decoded are rejected. Cancellation safe.
     async fn next(&mut self, count_max: usize) -> Result<Vec<Change>>;

@@ -23,10 +23,10 @@ pub trait SourceOutput {
     /// As last committed, by this task or a predecessor; empty at first.
     fn position(&self) -> Bytes;
 
-    /// Buffers a record. One that is too large for the topic is rejected, and deletes its key.
+    /// Buffers a record. One that is too large for the topic is rejected.
     fn write(&mut self, table: usize, record: Record<'_>);
 
-    /// Buffers a record for the rejected topic.
+    /// Buffers a record for the rejected topic. Its key keeps its row.
     fn reject(&mut self, table: usize, record: Record<'_>, reason: &str);
 
     /// Whether a record is kept whole even if it is rejected. Otherwise only its start may remain.
@@ -42,15 +42,18 @@ pub trait SourceOutput {
     /// results only for such states of a table source.
     fn mark_boundary(&mut self, tables: &[usize]) -> Result<()>;
 
-    /// Whether the cluster's feature level has boundaries. Until then, a position stores nothing for them.
-    fn has_boundaries(&self) -> bool;
+    /// Whether the cluster has feature level 6. Until then, a position has only the fields that release 0.4.0 knows.
+    fn has_level_6(&self) -> bool;
 
-    /// The end offset of each partition of a table. Nothing may be buffered.
-    async fn end_offsets(&mut self, table: usize) -> Result<Vec<i64>>;
+    /// The name of a pipeline that reads a column of a table.
+    fn reader_of(&self, table: usize, column: &str) -> Option<String>;
 
-    /// Commits a tombstone for each key whose last record precedes `offsets`, and keeps the position.
-    /// Nothing may be buffered.
-    async fn delete_keys_before(&mut self, table: usize, offsets: &[i64]) -> Result<()>;
+    /// Begins to replace all rows of a table, and returns whether it may have any. Nothing may be buffered.
+    async fn begin_replacement(&mut self, table: usize) -> Result<bool>;
+
+    /// Commits a tombstone for each key that was neither written nor rejected since
+    /// [`SourceOutput::begin_replacement`], and keeps the position. Nothing may be buffered.
+    async fn delete_replaced(&mut self, table: usize) -> Result<()>;
 
     /// Stops one table of a shared task until `RESUME`. The driver then returns `Ok`.
     async fn fail(&mut self, table: usize, reason: &str) -> Result<()>;

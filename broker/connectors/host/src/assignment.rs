@@ -52,6 +52,14 @@ fn missing_permission(pipelines: &Pipelines, image: &Arc<Image>, connector: &Con
 }
 
 impl Assignment {
+    /// Whether it has the connectors of `old`, unchanged, and further ones.
+    pub(crate) fn only_adds_to(&self, old: &Assignment) -> bool {
+        self.connectors.len() > old.connectors.len()
+            && old.connectors.iter().all(|it| self.connectors.contains(it))
+            && (self.is_sql_enabled, self.connection_version) == (old.is_sql_enabled, old.connection_version)
+            && self.denials.is_empty()
+    }
+
     pub(crate) fn live(&self) -> impl Iterator<Item = &Connector> {
         self.connectors.iter().filter(|it| !it.is_dropped())
     }

@@ -83,6 +83,13 @@ impl Task {
                 if is_sink {
                     sleep(SINK_CLOSE_TIMEOUT).await;
                 }
+                // The snapshot would start again, and the new tables need theirs only after it.
+                while self.status.is_copying()
+                    && changes.has_changed().is_ok()
+                    && changes.borrow().only_adds_to(&assignment)
+                {
+                    sleep(BACKOFF_MIN).await;
+                }
             };
             tokio::select! {
                 biased;

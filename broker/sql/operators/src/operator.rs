@@ -187,7 +187,7 @@ pub(crate) struct Setup {
     pub(crate) inputs: Vec<Vec<(String, Type)>>,
     /// For each input, whether it can have retractions.
     pub(crate) is_changing: Vec<bool>,
-    /// If the first input has upserts: the columns that are true for a deletion.
+    /// If the first input has upserts, and a rejected one deletes its key: the columns that are true for a deletion.
     pub(crate) deletion_columns: Vec<usize>,
     /// The column of the first input that has the time of each row's [`Meta`].
     pub(crate) time_column: Option<usize>,

@@ -34,6 +34,8 @@ pub struct StageStatus {
     pub open_windows: usize,
     /// The counts and the watermark are unknown, because a paused stage has not loaded them.
     pub lacks_counts: bool,
+    /// The task has followed a pause, and writes nothing.
+    pub is_paused: bool,
     /// The counts of a graph's nodes in this stage.
     pub node_counts: Vec<(NodeId, NodeCounts)>,
     pub warnings: Vec<Warning>,
@@ -99,6 +101,7 @@ impl Default for StageStatus {
             merge_counts: MergeCounts::default(),
             open_windows: 0,
             lacks_counts: false,
+            is_paused: false,
             node_counts: Vec::new(),
             warnings: Vec::new(),
             output_watermark: None,
@@ -122,7 +125,14 @@ impl StageStatus {
     pub(crate) fn into_paused(mut self) -> StageStatus {
         // A cycle would be credited with these again when another of its pipelines resumes.
         self.records_by_writer.clear();
-        StageStatus { state_bytes: 0, spilled_bytes: 0, is_behind: false, stop_code: ReasonCode::Unspecified, ..self }
+        StageStatus {
+            is_paused: true,
+            state_bytes: 0,
+            spilled_bytes: 0,
+            is_behind: false,
+            stop_code: ReasonCode::Unspecified,
+            ..self
+        }
     }
 }
 

@@ -356,7 +356,10 @@ pub(super) async fn insert(
     let target = catalog.definitions.get(into).map_or(into, |target| target.declared_name());
     let mut names = (1..).map(|number| format!("INSERT_{target}_{number}"));
     let name = names.find(|name| server.image().statement(name).is_none()).unwrap_or_default();
-    let (record, notices) = check(server, catalog, stored, &name, &mut plan, &output).await?;
+    let (record, mut notices) = check(server, catalog, stored, &name, &mut plan, &output).await?;
+    if record.savepoint == 0 {
+        notices.extend(boxed(crate::connectors::writers::warnings(pipelines, &output)).await?);
+    }
     out.send_notices(notices).await?;
     let retention_ms = inherited_retention_ms(server, &source);
     let options = TopicOptions { replicas: None, retention_ms, side_output_prefix: &output };

@@ -31,6 +31,8 @@ pub(super) enum TopicFate {
     Kept,
     /// It is deleted, and created again with its settings.
     Emptied,
+    /// It is deleted, unless it has rows that a sink has yet to deliver.
+    DeletedIfDelivered,
     Deleted,
 }
 
@@ -43,7 +45,7 @@ pub(super) async fn with_own_topic(
 ) -> Result<(), ScriptError> {
     let (server, image, dropped) = (&pipelines.server, pipelines.server.image(), catalog.find(&name)?);
     let Some(topic) = ownership::borrowed_topic(&image, dropped) else {
-        return boxed(run(pipelines, catalog, &name, TopicFate::Deleted, out)).await;
+        return boxed(run(pipelines, catalog, &name, TopicFate::DeletedIfDelivered, out)).await;
     };
     // A materialized view can only be created again over an empty topic.
     let has_only_results =
@@ -80,8 +82,11 @@ pub(super) async fn run(
             .filter(is_readers_own)
             .try_for_each(|it| check_unread(pipelines, catalog, &it.statement, false))?;
     }
-    let removal = boxed(remove(pipelines, catalog, dropped, terminated_readers(pipelines, dropped), fate, out));
-    connectors::drop_table(pipelines, &dropped.statement.name, removal, out).await?;
+    let removal = |keeps_topic: bool| {
+        let fate = if keeps_topic { TopicFate::Kept } else { fate };
+        boxed(remove(pipelines, catalog, dropped, terminated_readers(pipelines, dropped), fate, out))
+    };
+    connectors::drop_table(pipelines, (&dropped.statement.name, fate == TopicFate::Deleted), removal, out).await?;
     out.send(Event::Done(format!("{} is dropped.", dropped.statement.name))).await
 }
 

@@ -214,6 +214,14 @@ async fn followers(
     let gains_columns = old_definition.zip(new_definition).is_some_and(only_gains_columns);
     let changes_delay = old_definition.zip(new_definition).is_some_and(only_changes_delay)
         && server.image().level() >= SQL_REVISION_LEVEL;
+    // The connector has checked that the stored records fit the new types.
+    let is_migrated =
+        new_definition.is_some_and(|it| it.connector.is_some()) && server.image().level() >= SQL_REVISION_LEVEL;
+    let extends_sink = is_migrated
+        && old_definition.zip(new_definition).is_some_and(|(old, new)| {
+            let is_sink = new.connector_kind().is_some_and(|kind| !kind.is_source());
+            is_sink && old.columns.iter().all(|old| new.columns.iter().any(|it| it.name == old.name))
+        });
     let (mut graphs, mut notices) =
         (Vec::new(), Vec::from_iter(old_definition.zip(new_definition).and_then(format_warning)));
     for (reader, recompiled) in affected(&before, &after, old) {
@@ -224,14 +232,21 @@ async fn followers(
         notices.extend(definitions.and_then(format_warning));
         match (&reader.plan, recompiled.recompiled_plan()) {
             // Its stored rows would lack the new values.
-            _ if reader.definition().is_some_and(|it| it.is_materialized_view) && !changes_delay => {
+            _ if reader.definition().is_some_and(|it| it.is_materialized_view)
+                && !changes_delay
+                && !(is_migrated && definitions.is_some_and(keeps_columns)) =>
+            {
                 return Err(would_change(reader, name));
             }
-            _ if old.topics.is_none() && !gains_columns && !changes_delay => return Err(would_change(reader, name)),
+            _ if old.topics.is_none() && !gains_columns && !changes_delay && !is_migrated => {
+                return Err(would_change(reader, name));
+            }
             // The graph of an `INSERT INTO` runs without its text. Its source and its target can
             // only gain a column one after the other.
             (Some(plan @ PhysicalPlan::Graph(_)), Err(_))
-                if gains_columns && reader.definition().is_none() && !is_positional(plan.output().value_format) =>
+                if (gains_columns || extends_sink)
+                    && reader.definition().is_none()
+                    && !is_positional(plan.output().value_format) =>
             {
                 let reader = &reader.statement.name;
                 notices.push(Notice::new(
@@ -288,6 +303,13 @@ pub(super) fn format_mismatch((old, new): (&Definition, &Definition)) -> Option<
             new.topic
         )
     })
+}
+
+/// Whether the stored rows of one definition are those of another.
+fn keeps_columns((old, new): (&Definition, &Definition)) -> bool {
+    let columns =
+        |it: &Definition| Vec::from_iter(it.columns.iter().map(|it| (it.name.clone(), it.data_type.stored())));
+    columns(old) == columns(new)
 }
 
 fn only_changes_delay((old, new): (&Definition, &Definition)) -> bool {

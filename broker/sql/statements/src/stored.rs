@@ -166,6 +166,9 @@ fn set_limits(server: &Server, image: &Image, record: &mut StatementStored) -> R
         defers_sessions: awaits_upstream,
         ..Limits::new(buffer_bytes, record_bytes)
     };
+    if awaits_upstream && graph.sink().is_some_and(|sink| image.connector(&sink.output.topic).is_some()) {
+        graph.limits = graph.limits_for_connector();
+    }
     record.plan = optimize::encode(&graph)?.into();
     Ok(())
 }

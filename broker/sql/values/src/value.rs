@@ -58,6 +58,17 @@ pub enum Type {
 }
 
 impl Type {
+    /// The widest type that encodes its values in the same way.
+    #[must_use]
+    pub fn stored(&self) -> Type {
+        match self {
+            Type::Integer => Type::BigInt,
+            Type::Decimal(_, scale) => Type::Decimal(crate::decimal::DIGITS_MAX, *scale),
+            Type::Array(item) => Type::Array(Box::new(item.stored())),
+            other => other.clone(),
+        }
+    }
+
     /// Whether it is a timestamp of either precision.
     pub fn is_timestamp(&self) -> bool {
         matches!(self, Type::Timestamp | Type::TimestampMicros)

@@ -60,7 +60,7 @@ def test_health_follows_a_connector(rig: Rig) -> None:
     proxy.restore()
     wait_problems(leat)
 
-    db.execute("ALTER TABLE t DROP COLUMN n")
+    db.execute("ALTER TABLE t RENAME n TO m")
     wait_problems(leat, "stopped_connectors")
     assert "the WAL of a source" in leat.live.get("/v1/cluster/health")
     assert 'leat_connector_state{connector="t",kind="postgres-cdc",state="failed"} 1' in leat.live.get("/metrics")

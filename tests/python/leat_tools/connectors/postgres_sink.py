@@ -54,7 +54,10 @@ def test_a_resync_keeps_the_rows_of_other_sinks_of_the_table(rig: Rig) -> None:
         leat.sql(f"INSERT INTO {name} VALUES ({key})")
     db.execute("INSERT INTO t VALUES (9)")
     db.wait_rows("TABLE t ORDER BY 1", [(0,), (1,), (9,)])
+    db.execute("DELETE FROM t WHERE id = 0")
     leat.sql("RESUME east RESYNC")
+    db.wait_rows("TABLE t ORDER BY 1", [(0,), (1,), (9,)])
+    leat.sql("ALTER TABLE east SET ('sink.resync.delete-all'='true'); RESUME east RESYNC")
     db.wait_rows("TABLE t ORDER BY 1", [(0,), (1,)])
 
 
@@ -134,7 +137,7 @@ def test_only_bad_rows_are_rejected(rig: Rig) -> None:
         CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'refused'; END $$;
         CREATE TRIGGER refuse BEFORE INSERT ON t FOR EACH ROW WHEN (NEW.id = 8) EXECUTE FUNCTION refuse();
         INSERT INTO t VALUES (10, 'x'), (11, 'y')""")
-    rig.leat.sql(sink("t", "", rig.db.options()))
+    rig.leat.sql(sink("t", "", rig.db.options() + ", 'sink.retry-references'='false'"))
     produce(
         rig.leat, "t", (1, {"v": "a", "m": "ok", "a": ["abc"]}), (2, {}), (3, {"v": "long"}), (4, {"m": "bad"}), (5, {"parent": 99}),
         (6, {"v": "\0"}), (7, {"a": ["long"]}), (8, {}), (10, {"v": "y"}), (11, {"v": "z"}))
@@ -170,7 +173,7 @@ def test_a_truncated_or_replaced_table_is_filled_again(rig: Rig) -> None:
 def test_a_replay_rejects_each_row_once(rig: Rig) -> None:
     db, leat = rig.db, rig.leat
     db.execute("CREATE TABLE t (id int PRIMARY KEY CHECK (id <> 2))")
-    leat.sql(sink("t", "", db.options()) + "INSERT INTO t VALUES (1), (2), (3)")
+    leat.sql(sink("t", "", db.options() + ", 'sink.resync.delete-all'='true'") + "INSERT INTO t VALUES (1), (2), (3)")
     db.wait_rows("TABLE t ORDER BY 1", [(1,), (3,)])
     db.execute("ALTER TABLE t ADD CHECK (id <> 1) NOT VALID")
     leat.sql("RESUME t RESYNC")

@@ -329,13 +329,16 @@ def test_a_schema_change_is_followed_or_stops_only_its_table(rig: Rig) -> None:
         ("ALTER TABLE t ALTER id TYPE int USING id + 10", "rewritten"),
         ("ALTER TABLE t ALTER id TYPE bigint; INSERT INTO t VALUES (5, 'b')", "column id"),
         ("ALTER TABLE t DROP v, ADD v letter", "column v"),
-        (f"ALTER PUBLICATION {publication} DROP TABLE t; UPDATE t SET v = 'b'; ALTER PUBLICATION {publication} ADD TABLE t", "publication"),
     ):
         rig.db.execute(change)
-        source.fails("t", cause)
-        rig.leat.sql("RESUME t")
+        source.warns("t", cause)
         source.agree("t")
         rig.leat.wait_state("t", "running")
+    rig.db.execute(f"ALTER PUBLICATION {publication} DROP TABLE t; UPDATE t SET v = 'b'; ALTER PUBLICATION {publication} ADD TABLE t")
+    source.fails("t", "publication")
+    rig.leat.sql("RESUME t")
+    source.agree("t")
+    rig.leat.wait_state("t", "running")
     rig.db.execute("ALTER TABLE t REPLICA IDENTITY DEFAULT")
     source.fails("t", "REPLICA IDENTITY FULL")
     rig.db.execute("UPDATE t SET id = 0; INSERT INTO other VALUES (3, 'longer')")
@@ -373,17 +376,19 @@ def test_values_are_equal_in_snapshots_and_changes(rig: Rig) -> None:
     rig.leat.wait_rows('''SELECT b, "An ""array", JSON_VALUE(j, '$.a') FROM t''', [["00ff", ['a,"', None], "1"]] * 2)
 
 
-def test_a_row_that_does_not_fit_is_rejected_and_leaves_the_table(rig: Rig) -> None:
+def test_a_row_that_does_not_fit_is_rejected_and_deletes_nothing(rig: Rig) -> None:
     source = Source(rig)
-    for name, columns in (("a", KEYED), ("b", KEYLESS)):
-        source.create(name, f"{columns}, d date", "VALUES (1, 'a', 'infinity'), (2, 'b', NULL), (3, 'c', NULL)")
+    for name, columns, second in (("a", KEYED, 2), ("b", KEYLESS, None)):
+        source.create(name, f"{columns}, d numeric(1)", "VALUES (1, 'a', 'NaN'), (2, 'b', 2), (3, 'c', 3)")
         source.read(name)
-        rig.db.execute(f"UPDATE {name} SET d = CASE id WHEN 2 THEN date 'infinity' END")
-        rig.leat.wait_rows(f"SELECT id FROM {name} ORDER BY id", [[1], [3]])
+        rig.db.execute(f"UPDATE {name} SET d = CASE id WHEN 2 THEN 'NaN' ELSE 7.0 END")
+        rig.leat.wait_rows(f"SELECT id, d::int FROM {name} ORDER BY id", [[1, 7], [2, second], [3, 7]])
         rejected = rig.leat.consume(f"{name}-rejected")
-        assert len(rejected) == 2 and "does not fit DATE" in str(rejected), rejected
-    rig.db.execute("UPDATE a SET v = repeat('x', 40000000) WHERE id = 3; INSERT INTO a VALUES (4, 'd')")
-    rig.leat.wait_rows("SELECT id FROM a ORDER BY id", [[1], [4]])
+        assert len(rejected) == 2 and "does not fit DECIMAL" in str(rejected), rejected
+    rig.db.execute("UPDATE a SET v = repeat('x', 40000000) WHERE id = 3; DELETE FROM a WHERE id = 1; INSERT INTO a VALUES (4, 'd')")
+    rig.leat.sql("RESUME a RESYNC")
+    rig.leat.wait_state("a", "running")
+    rig.leat.wait_rows("SELECT id, v FROM a ORDER BY id", [[2, "b"], [3, "c"], [4, "d"]])
 
 
 def test_a_missing_prerequisite_is_refused_with_its_remedy(rig: Rig) -> None:

@@ -19,10 +19,10 @@ def test_a_source_changes_its_columns_under_a_running_pipeline(rig: Rig) -> None
     leat.sql("RESUME t; ALTER TABLE t ADD COLUMN w INT")
     source.agree("t", query="SELECT id, v, w FROM {} ORDER BY id")
     rig.db.execute("ALTER TABLE t DROP COLUMN w; INSERT INTO t VALUES (3, 'a')")
-    leat.wait_state("t", "failed")
+    source.warns("t", "has dropped w")
     leat.sql(statement("t").replace("CREATE", "CREATE OR REPLACE"))
     leat.wait_rows("SELECT v, n FROM counts ORDER BY v", [("a", 2), ("b", 1)])
-    assert "cannot be changed" in leat.error("ALTER TABLE t SET ('table-name'='other')")
+    assert "cannot be changed" in leat.error("ALTER TABLE t SET ('publication.name'='other')")
     assert "only its connector" in leat.error("CREATE STREAM s (v STRING) WITH (kafka_topic='t'); INSERT INTO s VALUES ('x')")
 
 
@@ -55,11 +55,11 @@ def test_the_warning_of_a_new_partition_lasts_until_its_remedy(rig: Rig) -> None
 
 def test_queries_report_the_rejected_rows_of_a_source_after_a_restart(rig: Rig) -> None:
     source, leat = Source(rig), rig.leat
-    source.add("t", "id int PRIMARY KEY, v text, d date")
+    source.add("t", "id int PRIMARY KEY, v text, d numeric(5, 2)")
     leat.sql("CREATE TABLE counts AS SELECT v, COUNT(*) AS n FROM t GROUP BY v; SELECT * FROM counts")
     assert "rejected rows" not in str(leat.notices), leat.notices
-    rig.db.execute("UPDATE t SET d = 'infinity' WHERE id = 2")
-    leat.wait_rows("SELECT v FROM counts", [["a"]])
+    rig.db.execute("UPDATE t SET d = 'NaN' WHERE id = 2; INSERT INTO t VALUES (3, 'c')")
+    leat.wait_rows("SELECT v FROM counts ORDER BY v", [["a"], ["b"], ["c"]])
     wait_problems(leat, "rejected_connector_records")
     leat.stop(1)
     leat.start(1)

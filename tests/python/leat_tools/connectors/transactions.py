@@ -121,9 +121,8 @@ def test_transfers_add_up_in_chained_views_queries_and_a_sink_smoke(rig: Rig) ->
         assert {row["total"] for row in published(leat, view)} <= {0, None}, published(leat, view)
 
 
-def test_a_view_waits_for_a_table_whose_snapshot_waits(rig: Rig) -> None:
+def pause_one_side_of_a_total(rig: Rig) -> None:
     db, leat = rig.db, rig.leat
-    db.execute("CREATE TABLE other (n int)")
     leat.sql(f"CREATE CONNECTION bank WITH ({db.options()})")
     for name in "ab":
         db.execute(f"CREATE TABLE {name} (id int PRIMARY KEY, v int); ALTER TABLE {name} REPLICA IDENTITY FULL; INSERT INTO {name} VALUES (1, 0)")
@@ -132,6 +131,24 @@ def test_a_view_waits_for_a_table_whose_snapshot_waits(rig: Rig) -> None:
     leat.wait_rows("SELECT moved FROM total", [[0]])
     leat.sql("PAUSE b")
     leat.wait_state("b", "paused")
+
+
+def test_a_view_is_right_while_a_resumed_table_catches_up(rig: Rig) -> None:
+    db, leat = rig.db, rig.leat
+    pause_one_side_of_a_total(rig)
+    for moved in range(5, 55, 5):
+        db.execute("UPDATE a SET v = v + 5; UPDATE b SET v = v - 5")
+        leat.wait_rows("SELECT v FROM a", [[moved]])
+        if moved == 25:
+            leat.sql("RESUME b")
+    leat.wait_rows("SELECT moved FROM total", [[50]])
+    assert {row["total"] for row in published(leat, "total")} == {0}, published(leat, "total")
+
+
+def test_a_view_waits_for_a_table_whose_snapshot_waits(rig: Rig) -> None:
+    db, leat = rig.db, rig.leat
+    db.execute("CREATE TABLE other (n int)")
+    pause_one_side_of_a_total(rig)
     with db.connect(autocommit=False) as writer:
         # A new snapshot waits for this transaction.
         writer.execute("INSERT INTO other VALUES (1)")
@@ -139,7 +156,7 @@ def test_a_view_waits_for_a_table_whose_snapshot_waits(rig: Rig) -> None:
             db.execute("UPDATE a SET v = v + 5; UPDATE b SET v = v - 5")
             leat.wait_rows("SELECT v FROM a", [[moved]])
             if moved == 5:
-                leat.sql("RESUME b")
+                leat.sql("RESUME b RESYNC")
         wait_until("the view says why it waits", lambda: "waits for the connector" in str(leat.sql("SHOW PIPELINES")))
     leat.wait_rows("SELECT moved FROM total", [[15]])
     assert {row["total"] for row in published(leat, "total")} == {0}, published(leat, "total")

@@ -3,6 +3,7 @@
 //! One request is in flight at a time, so the backlog of a slow receiver stays in the topic. The URL
 //! is a secret: errors name only its host and port.
 
+mod body;
 mod client;
 mod webhook;
 
@@ -109,6 +110,7 @@ impl Sink for HttpSink {
 
 struct Sender<'a> {
     cx: Context<'a>,
+    table: &'a Table,
     webhook: &'a Webhook,
     client: Client<'a>,
     /// Identifies the cluster and the table.
@@ -117,11 +119,11 @@ struct Sender<'a> {
 }
 
 impl<'a> Sender<'a> {
-    fn new(cx: Context<'a>, table: &Table, webhook: &'a Webhook) -> Self {
+    fn new(cx: Context<'a>, table: &'a Table, webhook: &'a Webhook) -> Self {
         let hash = digest(&SHA256, &[table.id.as_bytes().as_slice(), cx.cluster_id.as_bytes()].concat());
         let origin = hash.as_ref()[..8].iter().fold(0, |bits, byte| (bits << 8) | u64::from(*byte));
         let client = Client::new(cx.dialer, webhook);
-        Sender { cx, webhook, client, id_prefix: format!("msg_{origin:016x}"), next_request_at: Instant::now() }
+        Sender { cx, table, webhook, client, id_prefix: format!("msg_{origin:016x}"), next_request_at: Instant::now() }
     }
 
     fn is_ignored(&self, change: &Change) -> bool {
@@ -138,7 +140,7 @@ impl<'a> Sender<'a> {
         if self.is_ignored(change) {
             return Ok(None);
         }
-        let Some(body) = change.value.clone().or_else(|| deletion(change.key.as_deref()?)) else {
+        let Some(body) = body::of(change, self.table) else {
             return Ok(Some("the record has neither a value nor a JSON object as its key".to_owned()));
         };
         let position = change.position;
@@ -185,11 +187,4 @@ impl<'a> Sender<'a> {
     fn delay(&mut self, duration: Duration) {
         self.next_request_at = self.next_request_at.max(Instant::now() + duration);
     }
-}
-
-/// The body marks a deletion, because the signature covers neither the method nor other headers.
-fn deletion(key: &[u8]) -> Option<Bytes> {
-    let fields = key.trim_ascii().strip_prefix(b"{")?.strip_suffix(b"}")?.trim_ascii();
-    let separator = if fields.is_empty() { "" } else { "," };
-    Some([b"{".as_slice(), fields, separator.as_bytes(), br#""__deleted":true}"#].concat().into())
 }

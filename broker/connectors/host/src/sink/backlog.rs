@@ -53,6 +53,9 @@ async fn keep_measuring(task: &Task, connector: &Connector, state: &[u8]) -> Res
             lag += (end - *start).max(0) as u64;
         }
         task.status.lag_records(lag);
+        let offsets =
+            (0..partitions.len() as i32).map(|partition| starts.get(&partition).map_or(0, |(start, _)| *start));
+        task.status.set_delivered_offsets(connector.id(), offsets.collect());
         tokio::time::sleep(MONITOR_INTERVAL).await;
     }
 }

@@ -13,6 +13,7 @@ use super::progress::{Progress, next_offset, set_position};
 use super::rejections::RejectionIndex;
 use super::rows::RowDecoder;
 use crate::clients::{END_CHECK_INTERVAL, unavailable};
+use crate::key_set::KeySet;
 use crate::task::Task;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -36,6 +37,8 @@ pub(super) struct Input<'a> {
     returned: (Vec<Position>, u64),
     has_caught_up: bool,
     writer_id: Option<u64>,
+    /// During a replay: the positions that the target had applied, and the keys that those leave deleted.
+    replayed: Option<(Vec<Position>, KeySet)>,
 }
 
 impl<'a> Input<'a> {
@@ -61,6 +64,7 @@ impl<'a> Input<'a> {
             returned: (Vec::new(), 0),
             has_caught_up: false,
             writer_id: None,
+            replayed: None,
         };
         let mut positions = input.positions();
         if progress.state.borrow().resync_id != table.resync_id {
@@ -136,6 +140,9 @@ impl<'a> Input<'a> {
             let ConsumerRecord { partition, offset, leader_epoch, timestamp, key, value, .. } = record;
             let position = Position { partition, offset, leader_epoch };
             let change = Change { position, timestamp_ms: timestamp, row: Vec::new(), key, value };
+            if self.is_deleted_before(&change)? {
+                continue;
+            }
             match self.decoder.decode(&change) {
                 Ok(row) => {
                     progress.mark_read(position);
@@ -145,6 +152,12 @@ impl<'a> Input<'a> {
             }
         }
         self.check_ends().await
+    }
+
+    /// See [`SinkInput::replay`].
+    fn is_deleted_before(&mut self, change: &Change) -> Result<bool> {
+        let (Some((applied, deleted)), Some(key)) = (&mut self.replayed, &change.key) else { return Ok(false) };
+        Ok(change.position.offset < next_offset(applied, change.position.partition) && deleted.contains(key)?)
     }
 
     async fn check_ends(&mut self) -> Result<()> {
@@ -218,6 +231,19 @@ impl SinkInput for Input<'_> {
         Ok(true)
     }
 
+    async fn replay(&mut self, applied: &[Position]) -> Result<()> {
+        let mut deleted = KeySet::new(self.task.pipelines.backend.clone());
+        for position in applied {
+            let scan =
+                self.task.scan(self.progress.topic.partition(position.partition), 0..position.offset + 1, |record| {
+                    record.key.map_or(Ok(()), |key| deleted.set(&key, record.value.is_none()))
+                });
+            scan.await?;
+        }
+        self.replayed = Some((applied.to_vec(), deleted));
+        self.seek(&[]).await.map(drop)
+    }
+
     async fn next(&mut self, count_max: usize) -> Result<Vec<Change>> {
         while self.returnable_count() == 0 {
             self.fill().await?;
@@ -226,6 +252,7 @@ impl SinkInput for Input<'_> {
         self.progress.wait_until_stored().await;
         let count = self.returnable_count().min(count_max.max(1));
         self.has_caught_up |= count == self.changes.len();
+        self.replayed.take_if(|_| self.has_caught_up);
         let changes = Vec::from_iter(self.changes.drain(..count));
         let runs = changes.chunk_by(|one, next| one.position.partition == next.position.partition);
         runs.filter_map(<[Change]>::last).for_each(|last| set_position(&mut self.returned.0, last.position));

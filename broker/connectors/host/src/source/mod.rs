@@ -42,6 +42,14 @@ struct Target<'a> {
     check: Option<MessageCheck>,
     row_count: u64,
     rejected_count: u64,
+    replacement: Option<Replacement>,
+}
+
+/// Of all rows of a table.
+struct Replacement {
+    /// By partition, where the new rows start.
+    offsets: Vec<i64>,
+    rejected_keys: Result<KeySet>,
 }
 
 pub(crate) struct Output<'a, 't> {
@@ -79,7 +87,15 @@ impl<'a, 't> Output<'a, 't> {
             let topic = Topic::find(&task.server, connector.topic_id())?;
             let rejected_topic = Topic::find(&task.server, connector.rejected_topic_id())?;
             let check = MessageCheck::new(&task.definition(connector)?);
-            targets.push(Target { connector, topic, rejected_topic, check, row_count: 0, rejected_count: 0 });
+            targets.push(Target {
+                connector,
+                topic,
+                rejected_topic,
+                check,
+                row_count: 0,
+                rejected_count: 0,
+                replacement: None,
+            });
         }
         Ok(Output {
             task,
@@ -128,8 +144,21 @@ impl<'a, 't> Output<'a, 't> {
     fn push_rejected(&mut self, table: usize, record: ProducerRecord, reason: &str) {
         let (target, reason) = (&mut self.targets[table], self.task.status.printable(reason));
         self.buffered_bytes += reason.len();
+        if let Some((key, Replacement { rejected_keys, .. })) = record.key.as_ref().zip(target.replacement.as_mut())
+            && let Ok(Err(error)) = rejected_keys.as_mut().map(|keys| keys.set(key, true))
+        {
+            *rejected_keys = Err(error);
+        }
         self.records.push(target.rejected_topic.rejection(record, &[header("leat.reason", reason)]));
         target.rejected_count += 1;
+    }
+
+    async fn end_offsets(&self, table: usize) -> Result<Vec<i64>> {
+        let (topic, mut offsets) = (&self.targets[table].topic, Vec::new());
+        for partition in 0..topic.partition_count {
+            offsets.push(self.task.end_offset(GroupId { topic_id: topic.id, partition }).await?);
+        }
+        Ok(offsets)
     }
 }
 
@@ -151,10 +180,6 @@ impl SourceOutput for Output<'_, '_> {
         if bytes <= bytes_max {
             target.row_count += u64::from(record.value.is_some());
             return self.records.push(record);
-        }
-        let tombstone = ProducerRecord { value: None, headers: Vec::new(), ..record.clone() };
-        if target.topic.is_compacted && tombstone.key.is_some() && batch_bytes(&tombstone) <= bytes_max {
-            self.records.push(tombstone);
         }
         let reason = format!("the record has {bytes} bytes, and its topic accepts {bytes_max} (max.message.bytes)");
         self.push_rejected(table, record, &reason);
@@ -203,20 +228,32 @@ impl SourceOutput for Output<'_, '_> {
         Ok(())
     }
 
-    fn has_boundaries(&self) -> bool {
+    fn has_level_6(&self) -> bool {
         self.task.server.image().level() >= SQL_REVISION_LEVEL
     }
 
-    async fn end_offsets(&mut self, table: usize) -> Result<Vec<i64>> {
-        let (topic, mut offsets) = (&self.targets[table].topic, Vec::new());
-        for partition in 0..topic.partition_count {
-            offsets.push(self.task.end_offset(GroupId { topic_id: topic.id, partition }).await?);
-        }
-        Ok(offsets)
+    fn reader_of(&self, table: usize, column: &str) -> Option<String> {
+        let (catalog, topic) = (self.task.pipelines.catalog(&self.task.server.image()), &self.targets[table].topic);
+        let reader = catalog.pipelines().find(|entry| {
+            let mut sources = entry.plan.iter().flat_map(|plan| plan.sources());
+            sources.any(|source| source.topic == *topic.name && source.columns.iter().any(|it| it.name == column))
+        });
+        reader.map(|entry| entry.statement.name.clone())
     }
 
-    async fn delete_keys_before(&mut self, table: usize, offsets: &[i64]) -> Result<()> {
-        let ends = self.end_offsets(table).await?;
+    async fn begin_replacement(&mut self, table: usize) -> Result<bool> {
+        let offsets = self.end_offsets(table).await?;
+        let rejected_keys = Ok(KeySet::new(self.task.pipelines.backend.clone()));
+        let has_rows = offsets.iter().any(|offset| *offset > 0);
+        self.targets[table].replacement = has_rows.then_some(Replacement { offsets, rejected_keys });
+        Ok(has_rows)
+    }
+
+    async fn delete_replaced(&mut self, table: usize) -> Result<()> {
+        let Some(Replacement { offsets, rejected_keys }) = self.targets[table].replacement.take() else {
+            return Ok(());
+        };
+        let (mut rejected_keys, ends) = (rejected_keys?, self.end_offsets(table).await?);
         for (partition, (&offset, end)) in (0..).zip(offsets.iter().zip(ends)) {
             if offset == 0 {
                 continue;
@@ -229,8 +266,10 @@ impl SourceOutput for Output<'_, '_> {
             scan.await?;
             while let Some(keys) = stale_keys.next_page()? {
                 for (key, _) in keys.iter() {
-                    let tombstone = self.copy(table, Record { key: Some(key), ..Record::default() });
-                    self.records.push(tombstone.partition(partition));
+                    if !rejected_keys.contains(key)? {
+                        let tombstone = self.copy(table, Record { key: Some(key), ..Record::default() });
+                        self.records.push(tombstone.partition(partition));
+                    }
                 }
                 if self.is_full() {
                     self.commit(self.position()).await?;

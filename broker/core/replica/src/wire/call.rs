@@ -302,6 +302,9 @@ pub struct ReportedStage {
     /// The producer of the transaction at `next_offset`. From feature level 6.
     #[prost(int64, optional, tag = "45")]
     pub awaited_producer: Option<i64>,
+    /// Earlier releases omit it.
+    #[prost(bool, tag = "46")]
+    pub is_paused: bool,
 }
 
 /// The counters of one node of a graph, in the order in which the graph defines them.

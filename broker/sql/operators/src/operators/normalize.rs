@@ -1,6 +1,6 @@
 //! Turns upserts into changes. The store has the current row of each key, after its version.
 
-use leat_plan::graph::Normalize;
+use leat_plan::graph::{Limits, Normalize};
 use leat_rows::codec::Reader;
 use leat_rows::{Batch, Meta};
 use leat_state::Store;
@@ -19,12 +19,21 @@ struct NormalizeOperator {
     key: Vec<u8>,
     value: Vec<u8>,
     order: UpsertOrder,
+    limits: Limits,
 }
 
 pub(super) fn build(plan: &Normalize, setup: &Setup) -> Built {
     let (plan, table, order) = (plan.clone(), setup.table(0), UpsertOrder::new(setup, 1));
     let rows = RowLoop::default().prefetching(&plan.key, &[table]);
-    Ok(Box::new(NormalizeOperator { plan, table, rows, key: Vec::new(), value: Vec::new(), order }))
+    Ok(Box::new(NormalizeOperator {
+        plan,
+        table,
+        rows,
+        key: Vec::new(),
+        value: Vec::new(),
+        order,
+        limits: setup.limits,
+    }))
 }
 
 impl Operator for NormalizeOperator {
@@ -60,10 +69,15 @@ impl Operator for NormalizeOperator {
                 cx.out.push_encoded(previous)?;
                 cx.out.finish_row(Meta { weight: -1, ..meta })?;
             }
-            if let Latest::Other(..) = latest {
+            let is_omitted = self.plan.keeps_upserts
+                && match is_added {
+                    true => self.limits.writes_only_changes && has_previous && previous == row,
+                    false => self.limits.deletes_only_own_rows && !has_previous,
+                };
+            if !is_omitted && let Latest::Other(..) = latest {
                 cx.out.push_encoded(row)?;
                 cx.out.finish_row(Meta { weight: 1, time: version.time, ..meta })?;
-            } else if is_added || self.plan.keeps_upserts {
+            } else if !is_omitted && (is_added || self.plan.keeps_upserts) {
                 cx.out.push_row(input.row, Meta { weight: 1, ..meta })?;
             }
             if is_added {

@@ -39,6 +39,13 @@ pub struct Limits {
     /// time. From feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub defers_sessions: bool,
+    /// The output is a connector's. So an unchanged row is not written again, and the copy of a table keeps the previous
+    /// row of one that is rejected. From feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub writes_only_changes: bool,
+    /// The copy of a table deletes only keys that it has written. From feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deletes_only_own_rows: bool,
 }
 
 impl Limits {
@@ -63,6 +70,8 @@ impl Limits {
             awaits_upstream: false,
             applies_each_partial: false,
             defers_sessions: true,
+            writes_only_changes: false,
+            deletes_only_own_rows: false,
         }
     }
 

@@ -3,8 +3,8 @@
 use leat_values::expr::Expr;
 use leat_values::value::Value;
 
-use super::{Graph, NodeKind};
-use crate::{ColumnOrigin, Envelope, Source, TombstonePolicy};
+use super::{Graph, Limits, NodeKind};
+use crate::{ColumnOrigin, Envelope, Source, StartPosition, TombstonePolicy};
 
 impl Source {
     /// Whether the source has the column [`Envelope::EVENT`].
@@ -24,6 +24,16 @@ impl Graph {
     /// Whether the graph copies a table, and exchanges its rows only to reconcile their keys.
     pub fn is_table_copy(&self) -> bool {
         self.nodes.iter().any(|node| matches!(&node.kind, NodeKind::Normalize(it) if it.keeps_upserts))
+    }
+
+    /// Its limits if its output is a connector's.
+    pub fn limits_for_connector(&self) -> Limits {
+        // One that skips the existing records may continue what another has written. Its filter would delete any row.
+        let reads_all = self.sources().all(|source| source.start == StartPosition::Earliest);
+        let has_filter = self.nodes.iter().zip(self.deletion_columns()).any(|(node, columns)| {
+            matches!(&node.kind, NodeKind::Calc(it) if columns.iter().any(|&at| matches!(it.projection[at], Expr::Case(..))))
+        });
+        Limits { writes_only_changes: true, deletes_only_own_rows: reads_all || has_filter, ..self.limits }
     }
 
     /// For each node whose rows are upserts, the columns that are true for a deletion. No expression

@@ -14,6 +14,7 @@ use leat_values::value::{Type, Value};
 
 use super::Error;
 use super::expressions::{map_references, passed_columns};
+use super::widening::{Widening, widens};
 
 /// A list that fails beyond this size keeps one more value than one that is cut off there.
 const LIST_VALUES_MAX: usize = 100_000;
@@ -30,7 +31,7 @@ pub(super) struct NodeLineages {
 
 /// The lineages in both graphs, unless they differ in more than their columns and aggregate calls.
 pub(super) fn compare(old: &Graph, new: &Graph) -> Result<[Vec<NodeLineages>; 2], Error> {
-    let mut lineages = Lineages::default();
+    let mut lineages = Lineages { widening: Widening::between(old, new), ..Lineages::default() };
     let ((mut before, old_nodes), (mut after, new_nodes)) = (lineages.facts(old), lineages.facts(new));
     if let (Some(old), Some(new)) = (old.sink(), new.sink())
         && old.output.topic == new.output.topic
@@ -87,6 +88,7 @@ struct Lineages {
     numbers: BTreeMap<String, usize>,
     /// Those of the `IsTombstone` columns, which no query can name.
     tombstones: BTreeSet<usize>,
+    widening: Widening,
 }
 
 /// The lineage and the type of each column of an edge.
@@ -106,6 +108,9 @@ impl Lineages {
     fn of_expr<'a>(&mut self, expr: &Expr, input: Edge<'a>) -> (usize, Option<&'a Type>) {
         match expr {
             Expr::Column(column) => return (input.lineages[*column], Some(&input.columns[*column].1)),
+            Expr::Cast { operand, from, to, .. } if self.widening.of_values && widens(from, to) => {
+                return (self.of_expr(operand, input).0, None);
+            }
             // Each graph reads only the fields that it uses, so they are identified by name.
             Expr::Field(operand, index) => {
                 let (parent, data_type) = self.of_expr(operand, input);
@@ -181,13 +186,13 @@ impl Lineages {
                 }
                 NodeKind::Aggregate(aggregate) => {
                     calls = aggregate.calls.iter().map(|call| self.of_call(call, inputs[0])).collect();
-                    facts.extend(aggregate_facts(aggregate, inputs[0]));
+                    facts.extend(aggregate_facts(aggregate, inputs[0], self.widening));
                     Vec::new()
                 }
                 NodeKind::MatchRecognize(plan) => self.of_pattern(plan, inputs[0], graph.slot(id), &mut facts),
                 NodeKind::Values(_) => Vec::new(),
                 NodeKind::Sink(sink) => {
-                    facts.push(("the key", sink_key(sink, inputs[0])));
+                    facts.push(("the key", sink_key(sink, inputs[0], self.widening)));
                     Vec::new()
                 }
                 kind => self.of_operator(kind, &inputs, &mut facts),
@@ -238,6 +243,13 @@ impl Lineages {
         let mut call = call.clone();
         for expr in call.argument.iter_mut().chain(&mut call.filter) {
             *expr = Expr::Column(self.of_expr(expr, input).0);
+        }
+        // The state of these does not depend on the range of their type.
+        if matches!(call.function, Function::Count | Function::CountDistinct | Function::Min | Function::Max)
+            || (call.function == Function::Sum && matches!(call.argument_type, Type::Decimal(..)))
+        {
+            (call.argument_type, call.result_type) =
+                (self.widening.value(&call.argument_type), self.widening.value(&call.result_type));
         }
         // The checked functions of feature level 5 continue with the state of the earlier ones.
         if let Some(statistic) = Statistic::of(call.function) {
@@ -300,8 +312,9 @@ impl Lineages {
     }
 }
 
-fn aggregate_facts(aggregate: &Aggregate, input: Edge<'_>) -> Vec<Fact> {
-    let keys: Vec<_> = aggregate.keys.iter().map(|&key| (input.lineages[key], &input.columns[key].1)).collect();
+fn aggregate_facts(aggregate: &Aggregate, input: Edge<'_>, widening: Widening) -> Vec<Fact> {
+    let keys: Vec<_> =
+        aggregate.keys.iter().map(|&key| (input.lineages[key], widening.key(&input.columns[key].1))).collect();
     let window = aggregate.window.as_ref();
     vec![
         ("the key", format!("{keys:?}")),
@@ -315,11 +328,12 @@ fn aggregate_facts(aggregate: &Aggregate, input: Edge<'_>) -> Vec<Fact> {
     ]
 }
 
-fn sink_key(sink: &Sink, input: Edge<'_>) -> String {
+fn sink_key(sink: &Sink, input: Edge<'_>, widening: Widening) -> String {
     let names: Vec<&String> = match &sink.key {
         SinkKey::Fields { fields, .. } => fields.iter().map(|field| &field.name).collect(),
         SinkKey::None | SinkKey::Raw(_) => Vec::new(),
     };
-    let columns: Vec<_> = sink.key.columns().into_iter().map(|it| (input.lineages[it], &input.columns[it].1)).collect();
+    let columns: Vec<_> =
+        sink.key.columns().into_iter().map(|it| (input.lineages[it], widening.key(&input.columns[it].1))).collect();
     format!("{names:?} {columns:?}")
 }

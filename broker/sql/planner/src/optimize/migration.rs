@@ -10,6 +10,7 @@ use leat_values::expr::Expr;
 use super::Error;
 use super::compatible::{NodeLineages, compare};
 use super::stages::partitionings;
+use super::widening::Widening;
 
 /// How `new` continues with the state of `old`. The output topic may differ.
 ///
@@ -54,9 +55,10 @@ pub fn migration(old: &Graph, new: &Graph) -> Result<Migration, Error> {
 type Side<'a> = (&'a Graph, NodeId, &'a [NodeLineages]);
 
 fn of_node(old: Side<'_>, new: Side<'_>) -> NodeMigration {
+    let widening = Widening::between(old.0, new.0);
     let columns = |(graph, id, lineages): Side<'_>, port: usize| {
         let input = graph.nodes[id].inputs[port];
-        let types = graph.nodes[input].columns.iter().map(|column| column.1.clone());
+        let types = graph.nodes[input].columns.iter().map(|column| widening.value(&column.1));
         Vec::from_iter(lineages[input].columns.iter().copied().zip(types))
     };
     let node = &old.0.nodes[old.1];

@@ -36,6 +36,7 @@ mod stored;
 mod temporal_filters;
 #[cfg(test)]
 mod tests;
+mod widening;
 
 use crate::notice::Notice;
 use leat_plan::graph::{Graph, JoinMode, NODES_MAX, NodeKind};

@@ -239,6 +239,7 @@ impl ActiveTask<'_> {
             merge_counts: self.operator.merge_counts(),
             open_windows: self.operator.open_windows(),
             lacks_counts: false,
+            is_paused: false,
             warnings: self.operator.warnings(),
             node_counts: self.operator.node_counts(),
             next_offset: self.operator.next_offset(),

@@ -42,6 +42,9 @@ pub(crate) async fn resume(
     let (server, connector) = (&pipelines.server, require(&pipelines.server.image(), name)?);
     let warning = pipelines.connectors.driver(&connector.kind).and_then(|it| it.restore_warning());
     let warning = warning.filter(|_| connectors::is_inherited(server, &connector));
+    if resync {
+        out.send_notices(Vec::from_iter(crate::boxed(super::writers::delete_old_rows(pipelines, name)).await)).await?;
+    }
     commit_all(server, connectors::resume_records(server, &connector, resync)).await?;
     let state = report_start(pipelines, name, Vec::from_iter(warning.map(str::to_owned)), out).await?;
     let outcome = match state {
@@ -74,17 +77,24 @@ pub(super) async fn report_start(
     Ok(Some(description.state))
 }
 
-/// Runs `removal`, which drops the table `name`, and waits for the cleanup of its connector if it has one.
-pub(crate) async fn drop_table(
+/// Runs `removal`, which drops the table `name`, and waits for the cleanup of its connector if it has one. `removal`
+/// gets whether the table's topic stays, because a sink has not delivered its rows.
+pub(crate) async fn drop_table<F: Future<Output = Result<(), ScriptError>>>(
     pipelines: &Pipelines,
-    name: &str,
-    removal: impl Future<Output = Result<(), ScriptError>>,
+    (name, may_discard): (&str, bool),
+    removal: impl FnOnce(bool) -> F,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
-    let Ok(connector) = require(&pipelines.server.image(), name) else { return removal.await };
+    let Ok(connector) = require(&pipelines.server.image(), name) else { return removal(false).await };
     let is_inherited = connectors::is_inherited(&pipelines.server, &connector);
     let undelivered = undelivered_rows(pipelines, &connector).await;
-    removal.await?;
+    removal(undelivered.is_some() && !may_discard).await?;
+    let undelivered = undelivered.map(|rows| match may_discard {
+        true => format!("{rows} are discarded"),
+        false => {
+            format!("{rows} stay in topic {name}. Delete it and {name}-rejected to discard them, and to free the name")
+        }
+    });
     let (mut warnings, remains) = (Vec::from_iter(undelivered), remains_of(pipelines, &connector));
     if is_inherited {
         warnings
@@ -98,7 +108,7 @@ pub(crate) async fn drop_table(
     out.send_notices(warnings.iter().map(|text| notices::warning(name, text)).collect()).await
 }
 
-/// Lets a running sink deliver its last rows, and warns of those that remain.
+/// Lets a running sink deliver its last rows, and describes those that remain.
 async fn undelivered_rows(pipelines: &Pipelines, connector: &Connector) -> Option<String> {
     if is_source(pipelines, connector) {
         return None;
@@ -116,8 +126,8 @@ async fn undelivered_rows(pipelines: &Pipelines, connector: &Connector) -> Optio
     let last = wait_until(pipelines, connector, EFFECT_TIMEOUT, is_final).await;
     let Description { state, report, .. } = last.filter(|it| !is_delivered(it))?;
     match report.lag_records {
-        Some(count @ 1..) => Some(format!("the rows that it had not delivered are discarded (about {count})")),
-        _ => Some(format!("its state was {}, and any rows that it had not delivered are discarded", state.name())),
+        Some(count @ 1..) => Some(format!("the rows that it had not delivered (about {count})")),
+        _ => Some(format!("its state was {}, and any rows that it had not delivered", state.name())),
     }
 }
 

@@ -6,6 +6,7 @@ mod notices;
 mod options;
 mod table;
 mod topics;
+pub(super) mod writers;
 
 use std::sync::Arc;
 

@@ -7,19 +7,20 @@ use std::time::Duration;
 
 use leat_connector_api::{Column, Context, Dialer, Driver, Error, Reporter, Role, Table};
 use leat_metadata::record::StatementStored;
-use leat_metadata::{Connector, ConnectorState, ErrorKind, SealedOptions};
+use leat_metadata::{Connector, ConnectorState, ErrorKind, SQL_REVISION_LEVEL, SealedOptions};
 use leat_planner::compile::{self, Action, Definition, TABLE_OPTIONS};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Define, Setting, Statement, StatementKind};
 use leat_protocol::Uuid;
 use leat_sql_catalog::{CatalogError, recompile, types_of};
 use leat_sql_runtime::{CatalogEntry, Pipelines, connectors};
+use leat_values::logical::LogicalType;
 
 use super::options::{OptionChange, redacted};
 use super::{conflict, connection, control, require, topics};
 use crate::authorization::SqlAuthorizer;
 use crate::define::check_definition;
-use crate::stored::{StoredStatement, store};
+use crate::stored::{StoredStatement, store_all, to_record};
 use crate::{Event, EventSender, Failure, ScriptError, boxed};
 
 /// How long a driver can take to check the other system.
@@ -73,7 +74,7 @@ async fn replace(
     let (server, name) = (&pipelines.server, &new.name);
     let catalog = pipelines.catalog(&server.image());
     let old = catalog.find(name)?.definition().ok_or(CatalogError::NoDefinition)?;
-    if let Some(part) = incompatible_part(old, new) {
+    if let Some(part) = incompatible_part(old, new, server.image().level() >= SQL_REVISION_LEVEL) {
         return Err(conflict(format!("{name} has records, so its {part} cannot change: drop it first")).into());
     }
     let (mut resync, mut notices) = (Vec::new(), Vec::new());
@@ -97,17 +98,35 @@ async fn replace(
 }
 
 /// What prevents `new` from continuing with the topic of `old`.
-fn incompatible_part(old: &Definition, new: &Definition) -> Option<String> {
+fn incompatible_part(old: &Definition, new: &Definition, can_widen: bool) -> Option<String> {
     let [(old_columns, old_key), (columns, key)] = [old, new].map(Definition::physical_columns);
-    if !old_key.iter().map(|&index| &old_columns[index]).eq(key.iter().map(|&index| &columns[index])) {
+    let follows = |old: &LogicalType, new: &LogicalType| old == new || (can_widen && is_wider(new, old));
+    // The text of a key must stay the same.
+    let is_same_key = |(&old, &new): (&usize, &usize)| {
+        let ((old_name, old), (name, new)) = (&old_columns[old], &columns[new]);
+        old_name == name && follows(old, new) && old.data_type().stored() == new.data_type().stored()
+    };
+    if old_key.len() != key.len() || !old_key.iter().zip(&key).all(is_same_key) {
         return Some("primary key".to_owned());
     }
     if (old.partitions, old.replicas, old.retention_ms) != (new.partitions, new.replicas, new.retention_ms) {
         return Some("partitions, replicas and retention_ms".to_owned());
     }
     // A queue's messages are stored as they arrive, whatever the columns are.
-    let retyped = columns.iter().find(|new| old_columns.iter().any(|old| old.0 == new.0 && old.1 != new.1));
+    let retyped = columns.iter().find(|new| old_columns.iter().any(|old| old.0 == new.0 && !follows(&old.1, &new.1)));
     retyped.filter(|_| new.connector_role() != Some(Role::MessageSource)).map(|it| format!("type of '{}'", it.0))
+}
+
+/// Whether a type reads all JSON values of another, and more.
+fn is_wider(new: &LogicalType, old: &LogicalType) -> bool {
+    match (new, old) {
+        (LogicalType::Array(new), LogicalType::Array(old)) => is_wider(new, old),
+        (LogicalType::Decimal(precision, scale), LogicalType::Decimal(old_precision, old_scale)) => {
+            scale >= old_scale && precision.saturating_sub(*scale) >= old_precision.saturating_sub(*old_scale)
+        }
+        (LogicalType::Double, LogicalType::Float) => true,
+        _ => new.integer_range().zip(old.integer_range()).is_some_and(|(new, old)| new.0 <= old.0 && new.1 >= old.1),
+    }
 }
 
 /// `ALTER TABLE ... SET`.
@@ -139,8 +158,13 @@ pub(super) async fn alter(
     let (text, owner) = (sql::with_options(&old.text, own.chain(redacted(&connector.options)))?, authorizer.owner());
     let record =
         StoredStatement { text: &text, owner: owner.as_ref(), ..StoredStatement::of(server, old) }.record(name);
-    let connector = Some(Box::new(connector));
-    store(pipelines, StatementStored { replaces: true, keeps_state: true, connector, ..record }).await?;
+    // Such options are the remedy for a source that has halted.
+    let continues = connector.state() == ConnectorState::Failed
+        && !connectors::is_inherited(server, &connector)
+        && set.iter().any(|it| it.name == "table-name" || it.name.starts_with("column."));
+    let resumed = if continues { connectors::resume_records(server, &connector, false) } else { Vec::new() };
+    let record = StatementStored { replaces: true, keeps_state: true, connector: Some(Box::new(connector)), ..record };
+    store_all(pipelines, std::iter::once(to_record(record)).chain(resumed).collect()).await?;
     control::report_start(pipelines, name, warnings, out).await?;
     out.send(Event::Done(format!("Table {name} is altered."))).await
 }

@@ -240,6 +240,7 @@ pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
                 () = migration::recover(&pipelines) => {}
                 () = unused_topics::delete_periodically(&pipelines) => {}
                 () = crate::resolutions::import(&pipelines) => {}
+                () = crate::connectors::writers::correct_older(&pipelines) => {}
                 () = recover(&pipelines) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }

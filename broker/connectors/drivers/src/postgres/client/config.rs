@@ -25,6 +25,7 @@ pub(super) enum SslMode {
     VerifyFull,
 }
 
+#[derive(PartialEq, Eq)]
 pub(crate) struct Config {
     pub(super) hosts: Vec<(String, u16)>,
     pub(crate) database: String,

@@ -27,6 +27,8 @@ pub(crate) struct ServerError {
     pub(crate) message: String,
     detail: String,
     hint: String,
+    /// The server's function that has raised it. Unlike the message, it is not translated.
+    pub(crate) routine: String,
 }
 
 impl Error {
@@ -47,6 +49,7 @@ impl Error {
                 b'M' => error.message = text,
                 b'D' => error.detail = text,
                 b'H' => error.hint = text,
+                b'R' => error.routine = text,
                 _ => {}
             }
         }

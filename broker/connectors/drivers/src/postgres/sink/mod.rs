@@ -4,11 +4,10 @@
 mod binding;
 mod files;
 mod offsets;
+mod pool;
 mod schema;
 mod target;
 mod writer;
-
-use std::num::NonZeroUsize;
 
 use async_trait::async_trait;
 use leat_connector_api::{
@@ -18,10 +17,9 @@ use leat_connector_api::{
 use super::client::{Client, Config, Mode, option_keys};
 use super::types::{Relation, TableName};
 use offsets::Offsets;
+use pool::Session;
 use target::Target;
-use writer::Writer;
-
-const BATCH_ROWS_MAX: usize = 10_000;
+use writer::{Settings, Writer};
 
 #[derive(Debug)]
 pub(crate) struct PostgresSink;
@@ -45,6 +43,8 @@ impl Driver for PostgresSink {
             "auto-create",
             "sink.auto-create",
             "sink.buffer-flush.max-rows",
+            "sink.retry-references",
+            "sink.resync.delete-all",
             // These options of Flink have no effect: rows never wait, and retries never end.
             "driver",
             "connection.max-retry-timeout",
@@ -63,7 +63,7 @@ impl Driver for PostgresSink {
     }
 
     async fn prepare(&self, cx: Context<'_>, table: &mut Table) -> Result<()> {
-        batch_rows(table)?;
+        Settings::of(table)?;
         schema::is_auto_create(table)?;
         let (mut client, name) = connect(cx, table).await?;
         let schema = match Relation::describe(&mut client, &name).await? {
@@ -93,14 +93,21 @@ impl Driver for PostgresSink {
 #[async_trait(?Send)]
 impl Sink for PostgresSink {
     async fn run(&self, cx: Context<'_>, table: &Table, input: &mut dyn SinkInput) -> Result<()> {
-        let (mut client, name) = connect(cx, table).await?;
-        let Some(relation) = Relation::describe(&mut client, &name).await? else {
-            return schema::create(&mut client, &schema::create_statement(table, &name)?).await;
+        let config = Config::parse(&table.options)?;
+        let name = TableName::of(table, &config)?;
+        let mut session = Session::new(cx, config);
+        let client = session.client().await?;
+        let Some(relation) = Relation::describe(client, &name).await? else {
+            schema::create(client, &schema::create_statement(table, &name)?).await?;
+            session.release();
+            return Ok(());
         };
         let offsets = Offsets::new(&relation.schema, table);
-        offsets.create_table(&mut client).await?;
-        let target = Target::open(cx, &mut client, table, relation).await?;
-        Writer { cx, table, client, target, offsets, batch_rows: batch_rows(table)? }.run(input).await
+        offsets.create_table(client).await?;
+        let target = Target::open(cx, client, table, relation).await?;
+        Writer { cx, table, session, target, offsets, settings: Settings::of(table)?, waiting: Vec::new() }
+            .run(input)
+            .await
     }
 }
 
@@ -117,9 +124,4 @@ async fn delete_offsets(cx: Context<'_>, table: &Table) -> Result<()> {
         None => schema::check_creatable(&mut client, &name).await?,
     };
     Offsets::new(&schema, table).delete(&mut client).await
-}
-
-fn batch_rows(table: &Table) -> Result<usize> {
-    let rows = table.options.parse("sink.buffer-flush.max-rows", "a number of rows")?;
-    Ok(rows.and_then(NonZeroUsize::new).map_or(BATCH_ROWS_MAX, |rows| rows.get().min(BATCH_ROWS_MAX)))
 }

@@ -1,6 +1,9 @@
-//! The table `leat_offsets`, in the schema of the target, with one row for each sink.
+//! The table `leat_offsets`, in the schema of the target, with one row for each sink, and a second
+//! while some of its changes wait.
 //!
 //! A row advances only by compare-and-set. Of two tasks that write the same records, one fails.
+
+use std::collections::BTreeSet;
 
 use leat_connector_api::{Change, Error, Position, Result, Table};
 
@@ -41,29 +44,70 @@ impl Checkpoint {
     }
 
     fn parameters(&self) -> [String; 5] {
-        let positions = self.positions.iter().map(|it| format!("[{},{},{}]", it.partition, it.offset, it.leader_epoch));
-        let positions = format!("[{}]", positions.collect::<Vec<_>>().join(","));
         [
             self.cluster_id.clone(),
             self.target_oid.to_string(),
             self.resync_id.to_string(),
-            positions,
+            encode(&self.positions),
             self.writer_id.to_string(),
         ]
     }
 }
 
-/// The row of one sink.
+/// What is applied beyond a checkpoint that stays before waiting changes.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Lead {
+    pub(super) positions: Vec<Position>,
+    /// The partition and the offset of each change up to there that is not applied.
+    pub(super) waiting: BTreeSet<(i32, i64)>,
+}
+
+impl Lead {
+    pub(super) fn has_applied(&self, change: &Change) -> bool {
+        let Position { partition, offset, .. } = change.position;
+        has_reached(&self.positions, partition, offset) && !self.waiting.contains(&(partition, offset))
+    }
+
+    /// Follows a sink that has read up to `reached`, and has these waiting changes. Returns whether a lead remains.
+    pub(super) fn update(&mut self, reached: &[Position], waiting: impl Iterator<Item = Position>) -> bool {
+        self.waiting.retain(|&(partition, offset)| !has_reached(reached, partition, offset));
+        self.waiting.extend(waiting.map(|it| (it.partition, it.offset)));
+        self.positions.retain(|it| !has_reached(reached, it.partition, it.offset));
+        let remains = !self.waiting.is_empty() || !self.positions.is_empty();
+        let others = reached.iter().filter(|it| self.positions.iter().all(|ahead| ahead.partition != it.partition));
+        let others = Vec::from_iter(others.filter(|_| remains).copied());
+        self.positions.extend(others);
+        remains
+    }
+}
+
+fn has_reached(positions: &[Position], partition: i32, offset: i64) -> bool {
+    positions.iter().any(|it| it.partition == partition && it.offset >= offset)
+}
+
+fn encode(positions: &[Position]) -> String {
+    let positions = positions.iter().map(|it| format!("[{},{},{}]", it.partition, it.offset, it.leader_epoch));
+    format!("[{}]", Vec::from_iter(positions).join(","))
+}
+
+fn decode(text: &str) -> Option<Vec<Position>> {
+    let positions = serde_json::from_str::<Vec<(i32, i64, i32)>>(text).ok()?.into_iter();
+    Some(positions.map(|(partition, offset, leader_epoch)| Position { partition, offset, leader_epoch }).collect())
+}
+
+/// The rows of one sink.
 pub(super) struct Offsets {
     name: TableName,
     id: String,
+    lead_id: String,
     connector: String,
 }
 
 impl Offsets {
     pub(super) fn new(schema: &str, table: &Table) -> Offsets {
         let name = TableName { schema: Some(schema.to_owned()), name: "leat_offsets".to_owned() };
-        Offsets { name, id: table.id.to_string(), connector: table.name.clone() }
+        let lead_id = uuid::Uuid::from_u128(!table.id.as_u128()).to_string();
+        Offsets { name, id: table.id.to_string(), lead_id, connector: table.name.clone() }
     }
 
     /// Checks the privileges, and returns whether the table exists.
@@ -96,20 +140,11 @@ impl Offsets {
         let sql =
             format!("SELECT cluster_id, target::oid, resync_id, positions, writer_id FROM {} WHERE id = $1", self.name);
         let Some(row) = client.query(&sql, &[&self.id]).await?.pop() else { return Ok(None) };
-        let (Ok(resync_id), Ok(positions)) = (row.parse(2), serde_json::from_str::<Vec<(i32, i64, i32)>>(row.text(3)))
-        else {
+        let (Ok(resync_id), Some(positions)) = (row.parse(2), decode(row.text(3))) else {
             return Err(Error::Fatal(format!("the row {} of {} is invalid; delete it", self.id, self.name)));
         };
-        let positions =
-            positions.into_iter().map(|(partition, offset, leader_epoch)| Position { partition, offset, leader_epoch });
         let cluster_id = row.text(0).to_owned();
-        Ok(Some(Checkpoint {
-            cluster_id,
-            target_oid: row.parse(1)?,
-            resync_id,
-            positions: positions.collect(),
-            writer_id: row.parse(4)?,
-        }))
+        Ok(Some(Checkpoint { cluster_id, target_oid: row.parse(1)?, resync_id, positions, writer_id: row.parse(4)? }))
     }
 
     /// The row stays locked until the transaction ends.
@@ -133,6 +168,26 @@ impl Offsets {
         Ok(())
     }
 
+    pub(super) async fn lead(&self, client: &mut Client) -> Result<Lead> {
+        let sql = format!("SELECT positions, files FROM {} WHERE id = $1", self.name);
+        let row = client.query(&sql, &[&self.lead_id]).await?.pop().unwrap_or_default();
+        let parts = decode(row.text(0)).zip(serde_json::from_str(row.text(1)).ok());
+        Ok(parts.map_or_else(Lead::default, |(positions, waiting)| Lead { positions, waiting }))
+    }
+
+    /// The column `files` has the waiting changes. The row is emptied and not deleted, which needs no further privilege.
+    pub(super) async fn set_lead(&self, client: &mut Client, lead: &Lead) -> Result<()> {
+        let name = &self.name;
+        let sql = format!(
+            "INSERT INTO {name} (id, connector, cluster_id, target, resync_id, positions, writer_id, files) \
+             SELECT $2::uuid, connector, cluster_id, target, resync_id, $3::jsonb, writer_id, $4::jsonb FROM {name} WHERE id = $1 \
+             ON CONFLICT (id) DO UPDATE SET (target, positions, files) = (excluded.target, excluded.positions, excluded.files)"
+        );
+        let waiting = serde_json::to_string(&lead.waiting).unwrap_or_default();
+        client.query(&sql, &[&self.id, &self.lead_id, &encode(&lead.positions), &waiting]).await?;
+        Ok(())
+    }
+
     /// The target's files when the sink last started. A checkpoint omits them, since they can be many.
     pub(super) async fn files(&self, client: &mut Client) -> Result<Option<String>> {
         let sql = format!("SELECT files FROM {} WHERE id = $1", self.name);
@@ -147,13 +202,15 @@ impl Offsets {
     /// Makes the other sinks of a table start over, and returns their names.
     pub(super) async fn rewind_others(&self, client: &mut Client, target_oid: u32) -> Result<Vec<String>> {
         let name = &self.name;
-        let sql = format!("UPDATE {name} SET positions = '[]' WHERE target::oid = $1 AND id <> $2 RETURNING connector");
-        let rows = client.query(&sql, &[&target_oid.to_string(), &self.id]).await?;
-        Ok(rows.iter().map(|row| row.text(0).to_owned()).collect())
+        let sql = format!(
+            "UPDATE {name} SET positions = '[]' WHERE target::oid = $1 AND id NOT IN ($2, $3) RETURNING connector"
+        );
+        let rows = client.query(&sql, &[&target_oid.to_string(), &self.id, &self.lead_id]).await?;
+        Ok(Vec::from_iter(BTreeSet::from_iter(rows.iter().map(|row| row.text(0).to_owned()))))
     }
 
     pub(super) async fn delete(&self, client: &mut Client) -> Result<()> {
-        client.query(&format!("DELETE FROM {} WHERE id = $1", self.name), &[&self.id]).await?;
+        client.query(&format!("DELETE FROM {} WHERE id IN ($1, $2)", self.name), &[&self.id, &self.lead_id]).await?;
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! The table that a sink writes: its statements, and the search for the rows that it refuses.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use leat_connector_api::{Change, Context, Error, Result, Table};
 
@@ -21,8 +22,24 @@ const PROPERTIES: &str = "
         WHERE conrelid = c.oid AND contype IN ('p', 'u') AND condeferrable AND conkey @> $2 AND conkey <@ $2)
     FROM pg_catalog.pg_class c WHERE c.oid = $1";
 
-/// A change with the reason why it cannot be applied.
-type Rejection<'a> = (&'a Change, String);
+/// How often, and how far apart, a whole batch is tried again for a referenced row, before it is searched.
+const REFERENCE_ATTEMPTS: usize = 3;
+const REFERENCE_DELAY: Duration = Duration::from_millis(100);
+
+/// Why changes cannot be applied.
+pub(super) struct Refusal {
+    pub(super) reason: String,
+    /// A foreign key or a missing partition, which can end without a change of the row.
+    pub(super) is_reference: bool,
+}
+
+impl From<String> for Refusal {
+    fn from(reason: String) -> Refusal {
+        Refusal { reason, is_reference: false }
+    }
+}
+
+type Rejection<'a> = (&'a Change, Refusal);
 
 pub(super) struct Target {
     pub(super) relation: Relation,
@@ -80,7 +97,6 @@ impl Target {
             return Ok(rejections);
         }
         // A later row may have released a unique value, or inserted a referenced one.
-        let id = |change: &Change| (change.position.partition, change.position.offset);
         let latest: HashSet<_> = self.latest(&changes).into_iter().map(id).collect();
         // `MERGE` also fails if another transaction has just inserted the key.
         let mut attempted = if self.uses_merge { 0 } else { changes.len() };
@@ -98,9 +114,18 @@ impl Target {
         Ok(rejections)
     }
 
+    /// Removes the changes whose key has a later one, among them or in `later`.
+    pub(super) fn drop_superseded(&self, changes: &mut Vec<(Change, String)>, later: &[Change]) {
+        if !changes.is_empty() {
+            let all = Vec::from_iter(changes.iter().map(|it| &it.0).chain(later));
+            let latest: HashSet<_> = self.latest(&all).into_iter().map(id).collect();
+            changes.retain(|it| latest.contains(&id(&it.0)));
+        }
+    }
+
     /// Halves the changes, in order, until each part succeeds or is a single change.
     async fn bisect<'a>(&self, client: &mut Client, changes: &[&'a Change]) -> Result<Vec<Rejection<'a>>> {
-        let (mut parts, mut rejections) = (vec![changes], Vec::new());
+        let (mut parts, mut rejections, mut attempts) = (vec![changes], Vec::new(), 1);
         while let Some(part) = parts.pop() {
             client.simple_query("SAVEPOINT part").await?;
             let refusal = self.apply(client, part).await?;
@@ -109,6 +134,12 @@ impl Target {
                 .await?;
             match (refusal, part) {
                 (None, _) => {}
+                // The sink of the other table is probably about to commit.
+                (Some(Refusal { is_reference: true, .. }), _) if attempts < REFERENCE_ATTEMPTS => {
+                    tokio::time::sleep(REFERENCE_DELAY).await;
+                    parts.push(part);
+                    attempts += 1;
+                }
                 (Some(reason), [change]) => rejections.push((*change, reason)),
                 (Some(_), _) => parts.extend([&part[part.len() / 2..], &part[..part.len() / 2]]),
             }
@@ -117,17 +148,19 @@ impl Target {
     }
 
     /// Returns the reason if the changes themselves cause a failure.
-    async fn apply(&self, client: &mut Client, changes: &[&Change]) -> Result<Option<String>> {
+    async fn apply(&self, client: &mut Client, changes: &[&Change]) -> Result<Option<Refusal>> {
         let (deletions, rows): (Vec<_>, Vec<_>) = self.latest(changes).into_iter().partition(|it| it.value.is_none());
         for (sql, batch, is_deletion) in [(self.delete.as_ref(), deletions, true), (Some(&self.insert), rows, false)] {
             if batch.is_empty() {
                 continue;
             }
-            let Some(sql) = sql else { return Ok(Some("a sink without a primary key cannot delete".to_owned())) };
+            let Some(sql) = sql else {
+                return Ok(Some("a sink without a primary key cannot delete".to_owned().into()));
+            };
             let bindings = self.bindings.iter().filter(|binding| binding.is_key || !is_deletion);
             let parameters = match bindings.clone().map(|binding| binding.encode(&batch)).collect() {
                 Ok(parameters) => parameters,
-                Err(reason) => return Ok(Some(reason)),
+                Err(reason) => return Ok(Some(Refusal { reason, is_reference: false })),
             };
             match client.query_binary(sql, parameters).await {
                 Ok(_) => {}
@@ -140,7 +173,7 @@ impl Target {
                             self.relation.sql_name()
                         ))),
                         Err(other) if !is_caused_by_rows(&other, 0) => Err(other.into()),
-                        _ => Ok(Some(error.to_string())),
+                        _ => Ok(Some(Refusal { reason: error.to_string(), is_reference: is_reference(&error) })),
                     };
                 }
                 Err(error) => return Err(error.into()),
@@ -189,6 +222,16 @@ impl Target {
         }
         Ok(())
     }
+}
+
+fn id(change: &Change) -> (i32, i64) {
+    (change.position.partition, change.position.offset)
+}
+
+fn is_reference(error: &client::Error) -> bool {
+    // `RESTRICT` has its own code from version 18 on.
+    matches!(error.code(), "23503" | "23001")
+        || matches!(error, client::Error::Server(it) if it.code == "23514" && it.routine == "ExecFindPartition")
 }
 
 fn is_caused_by_rows(error: &client::Error, count: usize) -> bool {

@@ -1,22 +1,32 @@
 //! The transactions of a running sink, and where in its topic it starts.
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use leat_connector_api::{Change, Context, Error, Position, Result, SinkInput, Table};
 use leat_values::value::Value;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::files::{self, FileChange};
-use super::offsets::{Checkpoint, Offsets};
+use super::offsets::{Checkpoint, Lead, Offsets};
+use super::pool::Session;
 use super::target::Target;
-use crate::postgres::client::{Client, TIMEOUT};
+use crate::postgres::client::TIMEOUT;
 
 /// How often an idle sink checks that the database has not lost transactions in a failover.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const TRUNCATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often changes are tried again that wait for a referenced row or a partition.
+const WAITING_INTERVAL: Duration = Duration::from_secs(1);
+/// Once those take this much, the sink reads no further ones.
+const WAITING_BYTES_MAX: usize = 8 << 20;
+const BATCH_ROWS_MAX: usize = 10_000;
 const EPOCHS_SKIPPED_BY_RESTORE: i32 = 1 << 16;
 
 const OTHER_CLUSTER: &str = "a copy of this cluster, or its original, has written to the table; stop that sink first";
+
+const UNKNOWN_ROWS: &str = "RESYNC writes all rows again, but rows that the sink's topic has lost remain in PostgreSQL; \
+    if you empty the table there, the sink fills it again";
 
 /// The server gives up before the client does, and releases the locks of a broker that has stalled.
 /// Deferred constraints are checked by each statement, where the row can be found.
@@ -29,46 +39,98 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET CONSTRAINTS ALL I
 
 const REFERENCES: &str = "SELECT conname FROM pg_catalog.pg_constraint WHERE confrelid = $1 AND conrelid <> $1 LIMIT 1";
 
+pub(super) struct Settings {
+    batch_rows: usize,
+    retries_references: bool,
+    /// Whether `RESYNC` deletes all rows. By default it does so only if the sink cannot tell its own.
+    deletes_all: Option<bool>,
+}
+
+impl Settings {
+    pub(super) fn of(table: &Table) -> Result<Settings> {
+        let rows = table.options.parse("sink.buffer-flush.max-rows", "a number of rows")?;
+        Ok(Settings {
+            batch_rows: rows.and_then(NonZeroUsize::new).map_or(BATCH_ROWS_MAX, |rows| rows.get().min(BATCH_ROWS_MAX)),
+            retries_references: table.options.parse("sink.retry-references", "true or false")?.unwrap_or(true),
+            deletes_all: table.options.parse("sink.resync.delete-all", "true or false")?,
+        })
+    }
+}
+
 pub(super) struct Writer<'a> {
     pub(super) cx: Context<'a>,
     pub(super) table: &'a Table,
-    pub(super) client: Client,
+    pub(super) session: Session<'a>,
     pub(super) target: Target,
     pub(super) offsets: Offsets,
-    pub(super) batch_rows: usize,
+    pub(super) settings: Settings,
+    /// The changes that a foreign key or a missing partition has refused, with the reasons. Later changes are committed
+    /// meanwhile, since another sink may wait for one of them, but the position in the database stays before these.
+    pub(super) waiting: Vec<(Change, String)>,
+}
+
+/// Where the sink is in its topic.
+struct Progress {
+    /// As the open transaction sees it in the database, and the positions that were last committed there.
+    stored: Checkpoint,
+    committed: Vec<Position>,
+    /// After all changes that were written or are waiting.
+    reached: Checkpoint,
+    /// As committed. Its positions are empty if the database has none.
+    lead: Lead,
+    /// Since the last acknowledgement.
+    rejected_count: usize,
+}
+
+impl Progress {
+    fn new(stored: Checkpoint, lead: Lead) -> Progress {
+        Progress { committed: stored.positions.clone(), reached: stored.clone(), stored, lead, rejected_count: 0 }
+    }
 }
 
 impl Writer<'_> {
     /// An error ends the connection, and with it the open transaction.
     pub(super) async fn run(mut self, input: &mut dyn SinkInput) -> Result<()> {
         let name = self.target.relation.sql_name();
-        let Some(files) = files::list(&mut self.client, &name).await? else { return Ok(()) };
-        let mut checked_at = Instant::now();
-        let mut checkpoint = self.start(input, &files).await?;
+        let Some(files) = files::list(self.session.client().await?, &name).await? else { return Ok(()) };
+        let (mut checked_at, mut retried_at) = (Instant::now(), Instant::now());
+        let mut progress = self.start(input, &files).await?;
         if input.has_caught_up() {
             self.cx.reporter.running();
         }
         loop {
-            let changes = self.next(input).await?;
+            self.session.release();
+            self.cx.reporter.blocked(self.table.id, self.waiting_reason().as_deref());
+            let changes = if self.is_full(&progress) {
+                sleep(WAITING_INTERVAL).await;
+                None
+            } else {
+                self.next(input).await?
+            };
             if checked_at.elapsed() >= TRUNCATION_CHECK_INTERVAL {
                 // A missing table may be about to be created again, so only a write fails for it.
-                if files::list(&mut self.client, &name).await?.is_some_and(|current| current != files) {
+                if files::list(self.session.client().await?, &name).await?.is_some_and(|current| current != files) {
                     return Ok(());
                 }
                 checked_at = Instant::now();
             }
-            if let Some(changes) = changes {
-                self.client.simple_query(BEGIN).await?;
-                self.write(input, &mut checkpoint, &changes).await?;
-                drop(changes);
-                while input.is_within_cut() {
+            let is_due = !self.waiting.is_empty() && retried_at.elapsed() >= WAITING_INTERVAL;
+            if changes.is_some() || is_due {
+                self.session.client().await?.simple_query(BEGIN).await?;
+                if let Some(changes) = changes {
+                    self.write(input, &mut progress, &changes).await?;
+                }
+                while input.is_within_cut() && !self.is_full(&progress) {
                     if let Some(changes) = self.next(input).await? {
-                        self.write(input, &mut checkpoint, &changes).await?;
+                        self.write(input, &mut progress, &changes).await?;
                     }
                 }
-                self.client.simple_query("COMMIT").await?;
-                input.acknowledge_all();
-            } else if self.offsets.read(&mut self.client).await?.as_ref() != Some(&checkpoint) {
+                if is_due {
+                    self.retry(input, &mut progress).await?;
+                    retried_at = Instant::now();
+                }
+                self.commit(input, &mut progress).await?;
+            } else if self.offsets.read(self.session.client().await?).await?.as_ref() != Some(&progress.stored) {
                 return Ok(());
             }
             self.cx.reporter.running();
@@ -76,24 +138,65 @@ impl Writer<'_> {
     }
 
     async fn next(&self, input: &mut dyn SinkInput) -> Result<Option<Vec<Change>>> {
-        timeout(IDLE_CHECK_INTERVAL, input.next(self.batch_rows)).await.ok().transpose()
+        let interval = if self.waiting.is_empty() { IDLE_CHECK_INTERVAL } else { WAITING_INTERVAL };
+        timeout(interval, input.next(self.settings.batch_rows)).await.ok().transpose()
     }
 
-    async fn write(
-        &mut self,
-        input: &mut dyn SinkInput,
-        checkpoint: &mut Checkpoint,
-        changes: &[Change],
-    ) -> Result<()> {
-        let previous = checkpoint.clone();
-        checkpoint.advance(changes);
-        checkpoint.writer_id = input.writer_id().await;
-        self.offsets.replace(&mut self.client, Some(&previous), checkpoint).await?;
-        let rejections = self.target.write(&mut self.client, changes).await?;
+    fn is_full(&self, progress: &Progress) -> bool {
+        let bytes = |(change, reason): &(Change, String)| reason.len() + change.value.as_ref().map_or(0, |it| it.len());
+        self.waiting.iter().map(bytes).sum::<usize>() >= WAITING_BYTES_MAX
+            || (!self.waiting.is_empty() && progress.rejected_count >= BATCH_ROWS_MAX)
+    }
+
+    fn waiting_reason(&self) -> Option<String> {
+        self.waiting.first().map(|(_, reason)| self.describe_wait(reason))
+    }
+
+    fn describe_wait(&self, reason: &str) -> String {
+        format!(
+            "it waits for another row or a partition: {reason}. To reject such rows instead, run ALTER TABLE {} SET \
+             ('sink.retry-references'='false')",
+            self.table.name
+        )
+    }
+
+    async fn write(&mut self, input: &mut dyn SinkInput, progress: &mut Progress, changes: &[Change]) -> Result<()> {
+        progress.reached.advance(changes);
+        self.target.drop_superseded(&mut self.waiting, changes);
+        if !changes.iter().any(|change| progress.lead.has_applied(change)) {
+            return self.apply(input, progress, changes).await;
+        }
+        let changes = Vec::from_iter(changes.iter().filter(|change| !progress.lead.has_applied(change)).cloned());
+        self.apply(input, progress, &changes).await
+    }
+
+    async fn retry(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
+        let waiting = Vec::from_iter(self.waiting.drain(..).map(|(change, _)| change));
+        self.apply(input, progress, &waiting).await
+    }
+
+    async fn apply(&mut self, input: &mut dyn SinkInput, progress: &mut Progress, changes: &[Change]) -> Result<()> {
+        progress.reached.writer_id = input.writer_id().await;
+        let client = self.session.client().await?;
+        self.offsets.replace(client, Some(&progress.stored), &progress.reached).await?;
+        progress.stored.clone_from(&progress.reached);
+        let refusals = self.target.write(client, changes).await?;
         // No row is converted or rejected by a type that its column no longer has.
-        if !self.target.is_current(&mut self.client).await? {
+        if !self.target.is_current(client).await? {
             return Err(Error::Transient(format!("{} has changed in PostgreSQL", self.target.relation.sql_name())));
         }
+        let (mut waiting, mut rejections) = (Vec::new(), Vec::new());
+        for (change, refusal) in refusals {
+            match refusal.is_reference && self.settings.retries_references {
+                // The later rows could not be written again without repeating them.
+                true if !self.target.has_key() => return Err(Error::Transient(self.describe_wait(&refusal.reason))),
+                true => waiting.push((change.clone(), refusal.reason)),
+                false => rejections.push((change, refusal.reason)),
+            }
+        }
+        self.target.drop_superseded(&mut waiting, changes);
+        self.waiting.append(&mut waiting);
+        progress.rejected_count += rejections.len();
         for &index in &self.table.primary_key {
             if rejections.iter().any(|(change, _)| matches!(change.row[index], Value::Null)) {
                 let column = &self.table.columns[index].name;
@@ -104,50 +207,101 @@ impl Writer<'_> {
         if rejections.is_empty() { Ok(()) } else { input.reject(&rejections).await }
     }
 
+    async fn commit(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
+        let client = self.session.client().await?;
+        if !self.waiting.is_empty() {
+            let before = Checkpoint { positions: progress.committed.clone(), ..progress.stored.clone() };
+            self.offsets.replace(client, Some(&progress.stored), &before).await?;
+            progress.stored = before;
+        }
+        let had_lead = !progress.lead.positions.is_empty();
+        let waiting = self.waiting.iter().map(|(change, _)| change.position);
+        if progress.lead.update(&progress.reached.positions, waiting) || had_lead {
+            self.offsets.set_lead(client, &progress.lead).await?;
+        }
+        client.simple_query("COMMIT").await?;
+        progress.committed.clone_from(&progress.stored.positions);
+        if self.waiting.is_empty() {
+            input.acknowledge_all();
+            progress.rejected_count = 0;
+        }
+        Ok(())
+    }
+
     /// Moves the input to where the database is. Performs a pending `RESYNC`, and refills a truncated table.
-    async fn start(&mut self, input: &mut dyn SinkInput, files: &str) -> Result<Checkpoint> {
-        let stored = self.offsets.read(&mut self.client).await?;
+    async fn start(&mut self, input: &mut dyn SinkInput, files: &str) -> Result<Progress> {
+        let stored = self.offsets.read(self.session.client().await?).await?;
+        let stored_files = self.offsets.files(self.session.client().await?).await?;
+        let mut lead = self.offsets.lead(self.session.client().await?).await?;
+        // A seek can take a while.
+        self.session.release();
         if stored.as_ref().is_some_and(|stored| stored.resync_id > self.table.resync_id) {
             return Err(self.needs_resync(OTHER_CLUSTER));
         }
         let is_resync = stored.as_ref().is_some_and(|stored| stored.resync_id != self.table.resync_id);
-        let is_rewrite = is_resync && self.target.has_key();
+        let (mut needs_replay, mut is_lost) = (is_resync && self.target.has_key(), false);
         let mut positions = match &stored {
-            _ if is_rewrite => rewind(input).await?,
-            Some(stored) => self.seek(input, stored, is_resync).await?,
+            Some(stored) => match self.seek(input, stored, is_resync && !needs_replay).await {
+                Err(Error::Fatal(_)) if needs_replay => {
+                    is_lost = true;
+                    Vec::new()
+                }
+                positions => positions?,
+            },
             None => self.seek_without_checkpoint(input).await?,
         };
-        let stored_files = self.offsets.files(&mut self.client).await?;
-        let needs_replay = match &stored_files {
-            Some(stored_files) if !positions.is_empty() => self.check_truncation(stored_files).await?,
-            _ => false,
-        };
+        let is_rewrite = needs_replay && self.settings.deletes_all.unwrap_or(is_lost);
+        if is_lost && !is_rewrite {
+            self.warn(UNKNOWN_ROWS);
+        }
+        let has_written = !positions.is_empty() || !lead.positions.is_empty();
+        if let Some(stored_files) = stored_files.as_ref().filter(|_| !needs_replay && has_written) {
+            needs_replay = self.check_truncation(stored_files).await?;
+        }
         if needs_replay {
-            positions = rewind(input).await?;
+            input.replay(&std::mem::take(&mut positions)).await?;
+        }
+        // It continues a checkpoint of this cluster, in this table.
+        let is_continued = |it: &Checkpoint| {
+            (&*it.cluster_id, it.target_oid, &it.positions)
+                == (self.cx.cluster_id, self.target.relation.oid, &positions)
+        };
+        let drops_lead = !lead.positions.is_empty() && (needs_replay || !stored.as_ref().is_some_and(is_continued));
+        if drops_lead {
+            lead = Lead::default();
         }
         let (cluster_id, target_oid) = (self.cx.cluster_id.to_owned(), self.target.relation.oid);
         let writer_id = stored.as_ref().map(|it| it.writer_id).filter(|id| !input.is_foreign(*id)).unwrap_or(0);
-        let mut checkpoint =
-            Checkpoint { cluster_id, target_oid, resync_id: self.table.resync_id, positions, writer_id };
-        if stored.as_ref() != Some(&checkpoint) || stored_files.as_deref() != Some(files) {
-            self.client.simple_query(BEGIN).await?;
-            self.offsets.replace(&mut self.client, stored.as_ref(), &checkpoint).await?;
-            self.offsets.set_files(&mut self.client, files).await?;
-            if is_rewrite {
-                self.rewrite(input, &mut checkpoint).await?;
-            } else if needs_replay {
-                self.replay(input, &mut checkpoint).await?;
+        let mut progress = Progress::new(
+            Checkpoint { cluster_id, target_oid, resync_id: self.table.resync_id, positions, writer_id },
+            lead,
+        );
+        if stored.as_ref() != Some(&progress.stored) || stored_files.as_deref() != Some(files) || drops_lead {
+            let client = self.session.client().await?;
+            client.simple_query(BEGIN).await?;
+            self.offsets.replace(client, stored.as_ref(), &progress.stored).await?;
+            self.offsets.set_files(client, files).await?;
+            if drops_lead {
+                self.offsets.set_lead(client, &progress.lead).await?;
             }
-            self.client.simple_query("COMMIT").await?;
+            if is_rewrite {
+                self.delete_all().await?;
+            }
+            if needs_replay {
+                self.replay(input, &mut progress).await?;
+            }
+            self.commit(input, &mut progress).await?;
         }
         self.cx.reporter.snapshotting(self.table.id, false);
-        Ok(checkpoint)
+        Ok(progress)
     }
 
     /// Warns if the table may have lost its rows, and returns whether to write them again.
     async fn check_truncation(&mut self, stored_files: &str) -> Result<bool> {
         let (name, has_key) = (self.target.relation.sql_name(), self.target.has_key());
-        let Some(change) = files::compare(&mut self.client, &name, stored_files).await? else { return Ok(false) };
+        let Some(change) = files::compare(self.session.client().await?, &name, stored_files).await? else {
+            return Ok(false);
+        };
         match change {
             FileChange::Truncation => {
                 let effect = if has_key { "writes all its rows again" } else { "appends only new rows" };
@@ -227,42 +381,47 @@ impl Writer<'_> {
         Ok(delivered)
     }
 
-    /// Replaces all rows in the open transaction, so that readers never see a part of them.
-    async fn rewrite(&mut self, input: &mut dyn SinkInput, checkpoint: &mut Checkpoint) -> Result<()> {
-        let name = self.target.relation.sql_name();
-        if let Some(row) = self.client.query(REFERENCES, &[&checkpoint.target_oid.to_string()]).await?.pop()
-            && !self.is_empty().await?
-        {
-            return Err(Error::Fatal(format!(
-                "RESYNC deletes all rows of {name}, to which the foreign key {} refers; drop the foreign key or \
-                 empty the table, then RESUME",
-                row.text(0)
-            )));
+    /// Empties the table in the open transaction, unless that would fail or cascade.
+    async fn delete_all(&mut self) -> Result<()> {
+        let (name, oid) = (self.target.relation.sql_name(), self.target.relation.oid);
+        if let Some(row) = self.session.client().await?.query(REFERENCES, &[&oid.to_string()]).await?.pop() {
+            self.warn(&format!("the foreign key {} refers to {name}, so {UNKNOWN_ROWS}", row.text(0)));
+            return Ok(());
         }
         // Before the deletion, since the locks keep those sinks from writing until the commit.
-        let others = self.offsets.rewind_others(&mut self.client, checkpoint.target_oid).await?.join(", ");
+        let others = self.offsets.rewind_others(self.session.client().await?, oid).await?.join(", ");
         if !others.is_empty() {
             self.warn(&format!("RESYNC also deletes the rows of other sinks, which replay their topics: {others}"));
         }
         self.cx.reporter.running();
         self.cx.reporter.snapshotting(self.table.id, true);
-        self.client.set_timeout(None);
+        let client = self.session.client().await?;
+        client.set_timeout(None);
         let delete =
             format!("SET LOCAL statement_timeout = 0; DELETE FROM {name}; SET LOCAL statement_timeout = '50s'");
-        self.client.simple_query(&delete).await?;
-        self.client.set_timeout(Some(TIMEOUT));
-        self.replay(input, checkpoint).await
+        client.simple_query(&delete).await?;
+        client.set_timeout(Some(TIMEOUT));
+        Ok(())
     }
 
     /// Writes the topic in the open transaction, so that readers never see a key's earlier rows.
-    async fn replay(&mut self, input: &mut dyn SinkInput, checkpoint: &mut Checkpoint) -> Result<()> {
+    async fn replay(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
         self.cx.reporter.running();
         self.cx.reporter.snapshotting(self.table.id, true);
         while !input.has_caught_up() {
+            // What they refer to may have been written since.
+            if self.is_full(progress) {
+                self.retry(input, progress).await?;
+            }
+            if let Some(reason) = self.waiting_reason().filter(|_| self.is_full(progress)) {
+                return Err(Error::Transient(reason));
+            }
             if let Some(changes) = self.next(input).await? {
-                self.write(input, checkpoint, &changes).await?;
+                self.write(input, progress, &changes).await?;
                 // Safe before the commit: a replay that fails starts over.
-                input.acknowledge_all();
+                if self.waiting.is_empty() {
+                    input.acknowledge_all();
+                }
             }
         }
         Ok(())
@@ -270,14 +429,21 @@ impl Writer<'_> {
 
     /// False if the sink has no permission to read the table.
     async fn is_empty(&mut self) -> Result<bool> {
-        match self.client.query(&format!("SELECT FROM {} LIMIT 1", self.target.relation.sql_name()), &[]).await {
+        let query = format!("SELECT FROM {} LIMIT 1", self.target.relation.sql_name());
+        match self.session.client().await?.query(&query, &[]).await {
             Err(error) if error.code() == "42501" => Ok(false),
             rows => Ok(rows?.is_empty()),
         }
     }
 
     fn needs_resync(&self, cause: &str) -> Error {
-        let effect = if self.target.has_key() { "rewrite the table" } else { "continue, though rows may repeat" };
+        let effect = match (self.target.has_key(), self.settings.deletes_all) {
+            (true, Some(false)) => "write all its rows again",
+            (true, _) => {
+                "rewrite the table, which deletes the rows of others too unless 'sink.resync.delete-all'='false'"
+            }
+            (false, _) => "continue, though rows may repeat",
+        };
         Error::Fatal(format!("{cause}; run RESUME {} RESYNC to {effect}", self.table.name))
     }
 

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use leat_connector_api::{Column, Table};
+use leat_connector_api::{Column, Reporter, Table};
 use leat_values::postgres::PgType;
 
 use super::event::EventWriter;
 use super::json::Converter;
-use super::pgoutput;
 use super::publication::Publication;
 use crate::postgres::client::{Client, Config, Result, Row, quote_identifier};
 use crate::postgres::types::{Attribute, Relation, TableName};
@@ -24,7 +23,9 @@ const PROPERTIES: &str = "
         EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique AND indimmediate AND indisvalid
             AND indpred IS NULL AND (indkey::int2[])[0:indnkeyatts - 1] <@ $3::int2[])
         AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum = ANY ($3) AND NOT attnotnull),
-        p.puballtables OR r.oid IS NOT NULL,
+        CASE WHEN p.puballtables OR r.oid IS NOT NULL THEN true ELSE EXISTS (
+            SELECT FROM pg_publication_tables t JOIN pg_namespace n ON n.nspname = t.schemaname
+            WHERE t.pubname = $2 AND n.oid = c.relnamespace AND t.tablename = c.relname) END,
         NOT (p.pubinsert AND p.pubupdate AND p.pubdelete AND p.pubtruncate AND (p.pubviaroot OR c.relkind = 'r'))
             OR coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NOT NULL,
         c.relispartition AND p.pubviaroot AND (p.puballtables OR EXISTS (
@@ -79,14 +80,17 @@ impl Partition {
 #[derive(Debug)]
 pub(super) struct Capture {
     pub(super) relation: Relation,
-    /// One for each of the table's columns.
-    pub(super) attributes: Vec<Attribute>,
-    converters: Vec<Converter>,
+    /// One for each of the table's columns; `None` if that is read as null.
+    pub(super) attributes: Vec<Option<Attribute>>,
+    pub(super) converters: Vec<Converter>,
+    /// The columns that PostgreSQL lacks, although no option says so.
+    pub(super) missing: Vec<usize>,
     pub(super) partitions: Vec<Partition>,
     database: String,
 }
 
 impl Capture {
+    /// The caller decides about [missing](Capture::missing) columns.
     pub(super) async fn inspect(
         sql: &mut Client,
         table: &Table,
@@ -101,29 +105,77 @@ impl Capture {
             capture.partitions =
                 sql.query(PARTITIONS, &[&oid]).await?.iter().map(Partition::parse).collect::<Result<_>>()?;
         }
-        let key = attribute_numbers(table.primary_key.iter().map(|column| &capture.attributes[*column]));
+        if capture.lacks_key(table) {
+            return Ok(Ok(capture));
+        }
+        let key = attribute_numbers(capture.key(table));
         let properties = sql.query(PROPERTIES, &[&oid, &publication.name, &key]).await?.pop().unwrap_or_default();
         Ok(capture.check(table, publication, &properties).map(|()| capture))
     }
 
     fn new(table: &Table, relation: Relation) -> Verdict<Capture> {
-        let (mut attributes, mut converters) = (Vec::new(), Vec::new());
+        let (mut attributes, mut converters, mut missing) = (Vec::new(), Vec::new(), Vec::new());
         for (index, column) in table.columns.iter().enumerate() {
-            let Some(position) = relation.position(&column.name) else {
-                let names: Vec<_> = relation.attributes.iter().map(|it| it.name.as_str()).collect();
-                let (relation, names) = (relation.sql_name(), names.join(", "));
-                return Err(format!("{relation} has no column {} in PostgreSQL, only {names}", column.name));
+            let name = source_name(table, column);
+            let Some(position) = relation.position(name) else {
+                missing.extend((!name.is_empty() || table.primary_key.contains(&index)).then_some(index));
+                attributes.push(None);
+                converters.push(Converter::String);
+                continue;
             };
             let attribute = &relation.attributes[position];
             let (converter, rounds) = converter(column, attribute)?;
             if rounds && table.primary_key.contains(&index) {
                 return Err(format!("{}, so different keys could become equal", precision_loss(column, attribute)));
             }
-            attributes.push(attribute.clone());
+            attributes.push(Some(attribute.clone()));
             converters.push(converter);
         }
         let database = Config::parse(&table.options).map_err(|error| error.to_string())?.database;
-        Ok(Capture { relation, attributes, converters, partitions: Vec::new(), database })
+        Ok(Capture { relation, attributes, converters, missing, partitions: Vec::new(), database })
+    }
+
+    /// The attributes that are read.
+    pub(super) fn present(&self) -> impl Iterator<Item = &Attribute> {
+        self.attributes.iter().flatten()
+    }
+
+    /// Those, each with its column.
+    pub(super) fn columns<'t>(&self, table: &'t Table) -> impl Iterator<Item = (&'t Column, &Attribute)> {
+        table.columns.iter().zip(&self.attributes).filter_map(|(column, it)| Some((column, it.as_ref()?)))
+    }
+
+    fn key(&self, table: &Table) -> impl Iterator<Item = &Attribute> {
+        table.primary_key.iter().filter_map(|column| self.attributes[*column].as_ref())
+    }
+
+    pub(super) fn lacks_key(&self, table: &Table) -> bool {
+        table.primary_key.iter().any(|column| self.missing.contains(column))
+    }
+
+    /// Names the first missing column.
+    pub(super) fn missing_column(&self, table: &Table) -> Option<String> {
+        let column = source_name(table, &table.columns[*self.missing.first()?]);
+        let names = Vec::from_iter(self.relation.attributes.iter().map(|it| it.name.as_str())).join(", ");
+        Some(format!("{} has no column {column} in PostgreSQL, only {names}", self.relation.sql_name()))
+    }
+
+    /// A warning of the columns that can have larger numbers in PostgreSQL.
+    pub(super) fn narrow_columns(&self, table: &Table) -> Option<String> {
+        let narrow = self.columns(table).filter(|(column, attribute)| {
+            let types = Converter::new(&column.data_type).zip(Converter::new(&attribute.logical_type()));
+            let is_unbounded = attribute.base_type == Some(PgType::NUMERIC) && attribute.numeric_digits().is_none();
+            !is_unbounded && types.is_some_and(|(own, natural)| own.is_narrower(&natural))
+        });
+        let wider = Vec::from_iter(narrow.map(|(column, it)| format!("{} as {}", column.name, it.logical_type())));
+        (!wider.is_empty()).then(|| {
+            format!(
+                "PostgreSQL has wider types, and rows that do not fit are rejected; declare {} with CREATE OR REPLACE \
+                 TABLE {}",
+                wider.join(", "),
+                table.name
+            )
+        })
     }
 
     fn check(&self, table: &Table, publication: &Publication, properties: &Row) -> Verdict<()> {
@@ -132,7 +184,7 @@ impl Capture {
         let (name, published_as) = (self.relation.sql_name(), publication.sql_name());
         let partial_publication = properties.get(8).filter(|_| !has_full_identity || !is_published);
         // A new partition identifies its old rows only by the primary key.
-        let key: BTreeSet<_> = table.primary_key.iter().map(|it| self.attributes[*it].number).collect();
+        let key: BTreeSet<_> = self.key(table).map(|it| it.number).collect();
         let identity: BTreeSet<_> =
             self.relation.primary_key.iter().map(|it| self.relation.attributes[*it].number).collect();
         Err(if !is_logged || self.partitions.iter().any(|it| !it.is_logged) {
@@ -154,7 +206,7 @@ impl Capture {
             )
         } else if !has_full_identity {
             self.identity_remedy(true)
-        } else if let Some(column) = self.attributes.iter().find(|it| it.is_generated && !sends_generated) {
+        } else if let Some(column) = self.present().find(|it| it.is_generated && !sends_generated) {
             format!(
                 "the generated column {} needs PostgreSQL 18 and publish_generated_columns; omit it, or compute it \
                  with AS",
@@ -192,32 +244,30 @@ impl Capture {
 
     /// Selects the rows whose changes are published.
     pub(super) fn select(&self) -> String {
-        let columns: Vec<_> = self.attributes.iter().map(|it| quote_identifier(&it.name)).collect();
+        let column =
+            |it: &Option<Attribute>| it.as_ref().map_or_else(|| "NULL".to_owned(), |it| quote_identifier(&it.name));
+        let columns: Vec<_> = self.attributes.iter().map(column).collect();
         let only = if self.relation.kind == 'p' { "" } else { "ONLY " };
         format!("SELECT {} FROM {only}{}", columns.join(", "), self.relation.sql_name())
     }
 
-    /// For each column, the index of its field in the changes that follow `relation`.
-    pub(super) fn layout(&self, relation: &pgoutput::Relation<'_>) -> Verdict<Vec<usize>> {
-        if !relation.has_full_identity {
-            return Err(self.identity_remedy(true));
-        }
-        let field = |it: &Attribute| {
-            let field = relation.columns.iter().position(|column| *column == (it.name.as_bytes(), it.type_oid));
-            field.ok_or_else(|| self.column_change(it))
-        };
-        self.attributes.iter().map(field).collect()
-    }
-
-    pub(super) fn column_change(&self, attribute: &Attribute) -> String {
-        let name = self.relation.sql_name();
-        format!("the column {} of {name} was dropped, renamed or given another type", attribute.name)
-    }
-
-    pub(super) fn writer<'a>(&self, index: usize, table: &'a Table) -> EventWriter<'a> {
+    /// Writes the rows of [`Capture::select`].
+    pub(super) fn writer<'a>(&self, reporter: &'a dyn Reporter, table: (usize, &'a Table)) -> EventWriter<'a> {
         let names = [&*self.database, &*self.relation.schema, &*self.relation.name];
-        EventWriter::new(index, table, self.converters.clone(), names)
+        EventWriter::new(reporter, table, self.converters.iter().cloned().zip((0..).map(Some)), names)
     }
+}
+
+/// The prefix of the options that name a column in PostgreSQL.
+const COLUMN_OPTION: &str = "column.";
+
+pub(super) fn column_option(column: &Column) -> String {
+    format!("{COLUMN_OPTION}{}", column.name.to_lowercase())
+}
+
+/// The name of a column in PostgreSQL; empty if it is read as null.
+pub(super) fn source_name<'t>(table: &'t Table, column: &'t Column) -> &'t str {
+    table.options.get(&column_option(column)).unwrap_or(&column.name)
 }
 
 pub(super) async fn describe(sql: &mut Client, table: &Table) -> Result<Verdict<Relation>> {

@@ -1,7 +1,9 @@
-//! Writes the changes of a table as Debezium's events. A row that cannot be converted is rejected,
-//! and leaves the table, so that no earlier version of it remains there.
+//! Writes the changes of a table as Debezium's events. A row that cannot be converted is rejected, but
+//! never deleted for that: its key keeps the previous row, and a row without a key has null for the value.
 
-use leat_connector_api::{Record, SourceOutput, Table};
+use std::cell::Cell;
+
+use leat_connector_api::{Record, Reporter, SourceOutput, Table};
 use leat_json::write_string;
 
 use super::json::Converter;
@@ -22,62 +24,96 @@ struct Image {
 #[derive(Debug)]
 struct RowEncoder<'a> {
     table: &'a Table,
-    /// For each column, its quoted name with a colon.
-    prefixes: Vec<Vec<u8>>,
-    converters: Vec<Converter>,
-    /// For each column, the index of its field in a tuple.
-    layout: Vec<usize>,
+    reporter: &'a dyn Reporter,
+    columns: Vec<ColumnEncoder>,
+}
+
+#[derive(Debug)]
+struct ColumnEncoder {
+    /// The quoted name with a colon.
+    prefix: Vec<u8>,
+    key_converter: Converter,
+    converter: Converter,
+    /// The index of its field in a tuple; `None` if it is always null.
+    field: Option<usize>,
+    has_warned: Cell<bool>,
+}
+
+impl ColumnEncoder {
+    /// Appends the member up to its value, unless that is null. Returns the value's text.
+    fn start<'t>(&self, tuple: &'t [Field<'_>], out: &mut Vec<u8>) -> Option<Option<&'t str>> {
+        out.push(if out.is_empty() { b'{' } else { b',' });
+        out.extend_from_slice(&self.prefix);
+        match self.field.map_or(Some(&Field::Null), |field| tuple.get(field))? {
+            Field::Null => out.extend_from_slice(b"null"),
+            Field::Text(text) => return str::from_utf8(text).ok().map(Some),
+            Field::Unchanged => return None,
+        }
+        Some(None)
+    }
 }
 
 impl RowEncoder<'_> {
-    /// The error is the index of a column.
-    fn object(
-        &self,
-        columns: impl Iterator<Item = usize>,
-        tuple: &[Field<'_>],
-        out: &mut Vec<u8>,
-    ) -> Result<(), usize> {
+    fn key<'b>(&self, tuple: &[Field<'_>], out: &'b mut Vec<u8>) -> Option<&'b [u8]> {
         out.clear();
-        for column in columns {
-            out.push(if out.is_empty() { b'{' } else { b',' });
-            out.extend_from_slice(&self.prefixes[column]);
-            match tuple.get(self.layout[column]) {
-                Some(Field::Null) => out.extend_from_slice(b"null"),
-                Some(Field::Text(text)) => {
-                    str::from_utf8(text)
-                        .ok()
-                        .and_then(|text| self.converters[column].write(text, out))
-                        .ok_or(column)?;
-                }
-                Some(Field::Unchanged) | None => return Err(column),
+        for column in self.table.primary_key.iter().map(|index| &self.columns[*index]) {
+            column.start(tuple, out)?.map_or(Some(()), |text| column.key_converter.write(text, out))?;
+        }
+        out.push(b'}');
+        (!self.table.primary_key.is_empty()).then_some(out.as_slice())
+    }
+
+    /// Also returns the first column whose value does not fit. Then there is no row if the table has a key.
+    fn row<'b>(&self, tuple: &[Field<'_>], out: &'b mut Vec<u8>) -> (Option<&'b [u8]>, Option<usize>) {
+        out.clear();
+        let mut unfit = None;
+        for (index, column) in self.columns.iter().enumerate() {
+            let start = out.len() + 1 + column.prefix.len();
+            let text = column.start(tuple, out);
+            if text.and_then(|text| text.map_or(Some(()), |text| self.value(index, text, out))).is_none() {
+                unfit = unfit.or(Some(index));
+                out.truncate(start);
+                out.extend_from_slice(b"null");
             }
         }
         out.push(b'}');
-        Ok(())
+        ((unfit.is_none() || self.table.primary_key.is_empty()).then_some(out.as_slice()), unfit)
     }
 
-    fn key<'b>(&self, tuple: &[Field<'_>], out: &'b mut Vec<u8>) -> Option<&'b [u8]> {
-        let columns = &self.table.primary_key;
-        (!columns.is_empty() && self.object(columns.iter().copied(), tuple, out).is_ok()).then_some(out.as_slice())
-    }
-
-    fn row<'b>(&self, tuple: &[Field<'_>], out: &'b mut Vec<u8>) -> Result<&'b [u8], usize> {
-        self.object(0..self.converters.len(), tuple, out)?;
-        Ok(out)
+    fn value(&self, index: usize, text: &str, out: &mut Vec<u8>) -> Option<()> {
+        let (column, start) = (&self.columns[index], out.len());
+        if column.converter.write(text, out).is_some() {
+            return Some(());
+        }
+        if self.table.primary_key.contains(&index) {
+            return None;
+        }
+        out.truncate(start);
+        column.converter.write_nearest(text, out)?;
+        if !column.has_warned.replace(true) {
+            let column = &self.table.columns[index];
+            let message = format!(
+                "values of the column {} are rounded or clamped to {}; as STRING it would keep them",
+                column.name, column.data_type
+            );
+            self.reporter.warn(self.table.id, &message);
+        }
+        Some(())
     }
 
     /// The row with strings for values, and why `column` was not converted.
     fn rejection(&self, tuple: &[Field<'_>], column: usize) -> (String, String) {
-        let text = |field: usize| match tuple.get(field) {
+        let text = |column: &ColumnEncoder| match tuple.get(column.field?) {
             Some(Field::Text(text)) => Some(String::from_utf8_lossy(text)),
             _ => None,
         };
-        let members = self.table.columns.iter().zip(&self.layout).map(|(it, field)| (it.name.as_str(), text(*field)));
-        let value: String = text(self.layout[column]).unwrap_or_default().chars().take(64).collect();
+        let members = self.table.columns.iter().zip(&self.columns).map(|(it, column)| (it.name.as_str(), text(column)));
+        let value: String = text(&self.columns[column]).unwrap_or_default().chars().take(64).collect();
         let column = &self.table.columns[column];
         let reason = format!(
-            "the value '{value}' of the column {} does not fit {}; declare the column with a wider type, or as STRING",
-            column.name, column.data_type
+            "the value '{value}' of the column {} does not fit {}; give the column a wider type with CREATE OR REPLACE \
+             TABLE {}",
+            column.name, column.data_type, self.table.name
         );
         (members.collect::<serde_json::Value>().to_string(), reason)
     }
@@ -131,19 +167,25 @@ pub(super) struct Buffers {
 }
 
 impl<'a> EventWriter<'a> {
-    /// `names` are those of the database, the schema and the table.
-    pub(super) fn new(index: usize, table: &'a Table, converters: Vec<Converter>, names: [&str; 3]) -> Self {
-        let prefix = |name: &str| {
+    /// `columns` has the converter of each, and the index of its field in a tuple. `names` are those of the database,
+    /// the schema and the table.
+    pub(super) fn new(
+        reporter: &'a dyn Reporter,
+        (index, table): (usize, &'a Table),
+        columns: impl Iterator<Item = (Converter, Option<usize>)>,
+        names: [&str; 3],
+    ) -> Self {
+        let columns = table.columns.iter().zip(columns).map(|(column, (key_converter, field))| {
             let mut prefix = Vec::new();
-            write_string(name, &mut prefix);
+            write_string(&column.name, &mut prefix);
             prefix.push(b':');
-            prefix
-        };
-        let prefixes = table.columns.iter().map(|column| prefix(&column.name)).collect();
+            let converter = key_converter.with_zone(&column.data_type);
+            ColumnEncoder { prefix, key_converter, converter, field, has_warned: Cell::new(false) }
+        });
         let [db, schema, name] = names.map(serde_json::Value::from);
         let source = format!(r#""source":{{"connector":"postgresql","db":{db},"schema":{schema},"table":{name}"#);
         EventWriter {
-            encoder: RowEncoder { table, prefixes, converters, layout: (0..table.columns.len()).collect() },
+            encoder: RowEncoder { table, reporter, columns: columns.collect() },
             envelope: Envelope {
                 table: index,
                 source,
@@ -155,14 +197,15 @@ impl<'a> EventWriter<'a> {
         }
     }
 
-    /// Sets, for each column, the index of its field in a tuple.
-    pub(super) fn set_layout(&mut self, layout: Vec<usize>) {
-        self.encoder.layout = layout;
-    }
-
     /// Whether `tuple` has a value for each column.
     pub(super) fn is_whole(&self, tuple: &[Field<'_>]) -> bool {
-        self.encoder.layout.iter().all(|field| matches!(tuple.get(*field), Some(Field::Null | Field::Text(_))))
+        let mut fields = self.encoder.columns.iter().filter_map(|column| column.field);
+        fields.all(|field| matches!(tuple.get(field), Some(Field::Null | Field::Text(_))))
+    }
+
+    /// The key of a row of which only the first fields are known.
+    pub(super) fn key<'b>(&self, tuple: &[Field<'_>], buffers: &'b mut Buffers) -> Option<&'b [u8]> {
+        self.encoder.key(tuple, &mut buffers.new.key)
     }
 
     /// Sets the origin of the next events.
@@ -187,16 +230,19 @@ impl<'a> EventWriter<'a> {
         let old_key = old.and_then(|old| encoder.key(old, &mut buffers.old.key));
         let new_key = new.and_then(|new| encoder.key(new, &mut buffers.new.key));
         let after = new.and_then(|new| {
-            let reject = |column| {
-                let (row, reason) = encoder.rejection(new, column);
+            let (row, unfit) = encoder.row(new, &mut buffers.new.row);
+            if let Some((row, reason)) = unfit.map(|column| encoder.rejection(new, column)) {
                 output.reject(envelope.table, envelope.record(new_key, Some(row.as_bytes())), &reason);
-            };
-            encoder.row(new, &mut buffers.new.row).map_err(reject).ok()
+            }
+            row
         });
-        if after.is_some() && old_key.is_some() && old_key == new_key {
-            return envelope.write(b'u', new_key, [None, after], output);
+        if old_key.is_some() && old_key == new_key {
+            if after.is_some() {
+                envelope.write(b'u', new_key, [None, after], output);
+            }
+            return;
         }
-        let before = old.and_then(|old| encoder.row(old, &mut buffers.old.row).ok());
+        let before = old.and_then(|old| encoder.row(old, &mut buffers.old.row).0);
         if new_key.is_none() && before.zip(after).is_some_and(|(old, new)| old.len() + new.len() <= UPDATE_BYTES_MAX) {
             return envelope.write(b'u', None, [before, after], output);
         }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use leat_values::postgres::PgType;
 use md5::{Digest, Md5};
 
 use super::capture::{Capture, Verdict, attribute_numbers};
@@ -25,6 +26,12 @@ const ENUM_LABELS: &str = "
 
 /// The file node of a partition that only the stream has shown.
 const UNKNOWN_FILE: u32 = 0;
+
+/// The hash of a column that is not read.
+const NO_COLUMN: u32 = 0;
+
+/// A column changes from one of these to the other without a change of its values, unless its table is rewritten.
+const TEXT_TYPES: [PgType; 2] = [PgType::TEXT, PgType::VARCHAR];
 
 /// It is part of every commit, so it has hashes instead of names.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -51,14 +58,14 @@ pub(super) struct Fingerprint {
 
 impl Fingerprint {
     pub(super) async fn read(sql: &mut Client, capture: &Capture, publication: &Publication) -> Result<Fingerprint> {
-        let (oid, numbers) = (capture.relation.oid.to_string(), attribute_numbers(capture.attributes.iter()));
+        let (oid, numbers) = (capture.relation.oid.to_string(), attribute_numbers(capture.present()));
         let versions = sql.query(VERSIONS, &[&oid, &publication.name, &numbers]).await?.pop().unwrap_or_default();
         let mut enum_labels = Vec::new();
-        if capture.attributes.iter().any(|it| it.base_type.is_none()) {
+        if capture.present().any(|it| it.base_type.is_none()) {
             enum_labels.extend(sql.query(ENUM_LABELS, &[&oid, &numbers]).await?.iter().map(|row| hash(row.text(0))));
             enum_labels.sort_unstable();
         }
-        let column = |it: &Attribute| hash(&format!("{} {}", it.number, it.type_oid));
+        let column = |it: &Option<Attribute>| it.as_ref().map_or(NO_COLUMN, |it| column_hash(it.number, it.type_oid));
         Ok(Fingerprint {
             oid: capture.relation.oid,
             file_node: versions.parse(0)?,
@@ -70,23 +77,36 @@ impl Fingerprint {
         })
     }
 
-    /// `current` is that of `capture`.
-    pub(super) fn check(&self, current: &Fingerprint, capture: &Capture) -> Verdict<()> {
+    /// `current` is that of `capture`. Returns why the table needs a new snapshot, if it does.
+    pub(super) fn check(&self, current: &Fingerprint, capture: &Capture, has_key: bool) -> Verdict<Option<String>> {
         let name = capture.relation.sql_name();
-        let is_changed = |column: &usize| self.columns.get(*column) != current.columns.get(*column);
-        Err(if self.oid != current.oid {
-            format!("{name} was replaced by another table")
-        } else if let Some(column) = (0..capture.attributes.len()).find(is_changed) {
-            capture.column_change(&capture.attributes[column])
-        } else if self.file_node != current.file_node && self.column_versions != current.column_versions {
-            format!("a column of {name} was altered and the table rewritten, which PostgreSQL does not replicate")
+        let mut columns = capture.attributes.iter().enumerate().filter_map(|(index, it)| Some((index, it.as_ref()?)));
+        Ok(Some(if self.oid != current.oid {
+            return Err(format!("{name} was replaced by another table"));
         } else if self.publication_version != current.publication_version {
-            format!("{name} was removed from its publication, or that was altered, so changes can be missing")
+            return Err(format!(
+                "{name} was removed from its publication, or that was altered, so changes can be missing"
+            ));
+        } else if let Some((_, changed)) = columns.find(|(column, attribute)| !self.has_values(*column, attribute)) {
+            format!("the column {} of {name} was replaced or given another type", changed.name)
+        } else if !has_key
+            && self.columns.iter().zip(&current.columns).any(|(old, new)| old != new && *new == NO_COLUMN)
+        {
+            format!("{name} has lost a column, by which its rows were identified")
+        } else if self.file_node != current.file_node && self.column_versions != current.column_versions {
+            format!("a column of {name} was altered and the table rewritten")
         } else if self.enum_labels.iter().any(|label| current.enum_labels.binary_search(label).is_err()) {
-            format!("an enum value in {name} was renamed, which PostgreSQL does not replicate")
+            format!("an enum value in {name} was renamed")
         } else {
-            return Ok(());
-        })
+            return Ok(None);
+        }))
+    }
+
+    /// Whether a column was read from this attribute, whatever its name was.
+    pub(super) fn has_values(&self, column: usize, attribute: &Attribute) -> bool {
+        let is_text = TEXT_TYPES.iter().any(|it| it.oid() == attribute.type_oid);
+        let mut types = TEXT_TYPES.iter().filter(|_| is_text).map(|it| it.oid()).chain([attribute.type_oid]);
+        types.any(|oid| self.columns.get(column) == Some(&column_hash(attribute.number, oid)))
     }
 
     /// Records that the topic has rows of a partition, which may be gone before the catalog is read.
@@ -112,6 +132,10 @@ impl Fingerprint {
         let remaining = capture.partitions.iter().filter(|it| self.partitions.contains_key(&it.oid));
         Ok(remaining.count() < self.partitions.len())
     }
+}
+
+fn column_hash(number: i16, type_oid: u32) -> u32 {
+    hash(&format!("{number} {type_oid}"))
 }
 
 fn hash(text: &str) -> u32 {

@@ -1,5 +1,5 @@
 //! Converts PostgreSQL's text format to JSON. A value that its declared type cannot hold is
-//! refused here, so that every record of the topic is readable.
+//! replaced by the nearest one or refused here, so that every record of the topic is readable.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -23,6 +23,8 @@ pub(super) enum Converter {
     /// The digits of a second.
     Time(usize),
     Timestamp(usize),
+    /// A timestamp with the zone `Z`.
+    Instant(usize),
     Array(Box<Converter>),
 }
 
@@ -51,6 +53,43 @@ impl Converter {
         match self {
             Self::Array(_) => Self::Array(Box::new(Self::Char)),
             _ => Self::Char,
+        }
+    }
+
+    /// The converter for a column of this type outside a key. Keys have no zone, since their text identifies a row.
+    pub(super) fn with_zone(&self, data_type: &LogicalType) -> Converter {
+        match (self, data_type) {
+            (Self::Timestamp(digits), LogicalType::Timestamp | LogicalType::TimestampMicros) => Self::Instant(*digits),
+            (Self::Array(item), LogicalType::Array(item_type)) => Self::Array(Box::new(item.with_zone(item_type))),
+            _ => self.clone(),
+        }
+    }
+
+    /// Whether `natural` has numbers that it cannot hold.
+    pub(super) fn is_narrower(&self, natural: &Converter) -> bool {
+        match (self, natural) {
+            (Self::Integer(_, own), Self::Integer(_, max)) => own < max,
+            (Self::Integer(_, own), Self::Decimal(whole, scale)) => own.ilog10() < *whole as u32 || *scale > 0,
+            (Self::Decimal(own, _), Self::Integer(_, max)) => *own <= max.ilog10() as usize,
+            (Self::Decimal(own, own_scale), Self::Decimal(whole, scale)) => own < whole || own_scale < scale,
+            (Self::Array(item), Self::Array(natural)) => item.is_narrower(natural),
+            _ => false,
+        }
+    }
+
+    /// Like [`Converter::write`], but rounds a decimal, and clamps a time to the range of its type.
+    pub(super) fn write_nearest(&self, text: &str, out: &mut Vec<u8>) -> Option<()> {
+        let is_early = text == "-infinity" || text.ends_with(" BC");
+        let is_late = text == "infinity" || text.find('-') > Some("yyyy".len());
+        match self {
+            Self::Array(item) => write_array(text, out, |text, out| item.write_nearest(text, out)),
+            Self::Decimal(_, scale) => self.write(&rounded(text, *scale)?, out),
+            Self::Date if is_early => self.write("0001-01-01", out),
+            Self::Date if is_late => self.write("9999-12-31", out),
+            Self::Time(_) if text.starts_with("24") => self.write("23:59:59.999999", out),
+            Self::Timestamp(_) | Self::Instant(_) if is_early => self.write("0001-01-01 00:00:00", out),
+            Self::Timestamp(_) | Self::Instant(_) if is_late => self.write("9999-12-31 23:59:59.999999", out),
+            _ => self.write(text, out),
         }
     }
 
@@ -110,16 +149,18 @@ impl Converter {
             Self::Time(digits) => {
                 out.push(b'"');
                 write_time(text, *digits, out)?;
+                out.push(b'"');
             }
-            Self::Timestamp(digits) => {
+            Self::Timestamp(digits) | Self::Instant(digits) => {
                 // The session's time zone is UTC.
                 let (day, time) = text.strip_suffix("+00").unwrap_or(text).split_once(' ')?;
                 out.push(b'"');
                 out.extend_from_slice(date(day)?.as_bytes());
                 out.push(b'T');
                 write_time(time, *digits, out)?;
+                out.extend_from_slice(if matches!(self, Self::Instant(_)) { b"Z\"" } else { b"\"" });
             }
-            Self::Array(item) => write_array(item, text, out)?,
+            Self::Array(item) => write_array(text, out, |text, out| item.write(text, out))?,
         }
         Some(())
     }
@@ -132,6 +173,17 @@ fn is_digits(text: &str) -> bool {
 /// The fraction has no trailing zeros.
 fn split_fraction(text: &str) -> (&str, &str) {
     text.split_once('.').map_or((text, ""), |(whole, fraction)| (whole, fraction.trim_end_matches('0')))
+}
+
+/// Rounds halves away from zero, as PostgreSQL does.
+fn rounded(text: &str, scale: usize) -> Option<String> {
+    let (whole, fraction) = split_fraction(text);
+    let Some((kept, dropped)) = fraction.split_at_checked(scale) else { return Some(text.to_owned()) };
+    let truncated: u128 = format!("{}{kept}", whole.trim_start_matches('-')).parse().ok()?;
+    let unscaled = truncated.checked_add(u128::from(dropped >= "5"))?;
+    let digits = format!("{unscaled:00$}", scale + 1);
+    let (sign, point) = (if whole.starts_with('-') && unscaled > 0 { "-" } else { "" }, digits.len() - scale);
+    Some(format!("{sign}{}.{}", &digits[..point], &digits[point..]))
 }
 
 /// Truncates or pads `fraction` to `digits`.
@@ -148,20 +200,17 @@ fn date(text: &str) -> Option<&str> {
     (text.len() == "yyyy-mm-dd".len()).then_some(text)
 }
 
-/// Includes the closing quote.
 fn write_time(text: &str, digits: usize, out: &mut Vec<u8>) -> Option<()> {
     let (seconds, fraction) = split_fraction(text);
     if seconds.len() != "hh:mm:ss".len() || seconds.starts_with("24") {
         return None;
     }
     out.extend_from_slice(seconds.as_bytes());
-    write_fraction(fraction, if fraction.len() > 3 { digits } else { 3 }, out)?;
-    out.push(b'"');
-    Some(())
+    write_fraction(fraction, if fraction.len() > 3 { digits } else { 3 }, out)
 }
 
 /// Accepts one dimension that starts at 1.
-fn write_array(item: &Converter, text: &str, out: &mut Vec<u8>) -> Option<()> {
+fn write_array(text: &str, out: &mut Vec<u8>, write_item: impl Fn(&str, &mut Vec<u8>) -> Option<()>) -> Option<()> {
     let mut rest = text.strip_prefix('{')?.strip_suffix('}').filter(|items| !items.starts_with('{'))?;
     out.push(b'[');
     while !rest.is_empty() {
@@ -174,14 +223,14 @@ fn write_array(item: &Converter, text: &str, out: &mut Vec<u8>) -> Option<()> {
                     other => value.push(other),
                 }
             }
-            item.write(&value, out)?;
+            write_item(&value, out)?;
             rest = chars.as_str();
         } else {
             let value;
             (value, rest) = rest.split_at(rest.find(',').unwrap_or(rest.len()));
             match value {
                 "NULL" => out.extend_from_slice(b"null"),
-                _ => item.write(value, out)?,
+                _ => write_item(value, out)?,
             }
         }
         if !rest.is_empty() {
@@ -217,6 +266,25 @@ mod tests {
         ] {
             let mut out = Vec::new();
             let json = converter.write(text, &mut out).map(|()| String::from_utf8(out).unwrap());
+            assert_eq!(json.as_deref(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_nearest_value_is_rounded_or_clamped() {
+        for (converter, text, expected) in [
+            (Converter::Decimal(2, 2), "-0.125", Some("-0.13")),
+            (Converter::Decimal(2, 2), "-0.0049", Some("0.00")),
+            (Converter::Decimal(2, 0), "9.5", Some("10")),
+            (Converter::Decimal(2, 2), "99.995", None),
+            (Converter::Decimal(2, 0), "NaN", None),
+            (Converter::Date, "10000-01-01", Some(r#""9999-12-31""#)),
+            (Converter::Time(3), "24:00:00", Some(r#""23:59:59.999""#)),
+            (Converter::Instant(3), "0044-03-15 01:02:03+00 BC", Some(r#""0001-01-01T00:00:00.000Z""#)),
+            (Converter::Array(Converter::Date.into()), "{infinity,2024-01-01}", Some(r#"["9999-12-31","2024-01-01"]"#)),
+        ] {
+            let mut out = Vec::new();
+            let json = converter.write_nearest(text, &mut out).map(|()| String::from_utf8(out).unwrap());
             assert_eq!(json.as_deref(), expected, "{text}");
         }
     }

@@ -5,6 +5,7 @@
 //! together, and PostgreSQL is never sent a position that is not committed.
 
 mod capture;
+mod decoder;
 mod event;
 mod fingerprint;
 mod json;
@@ -12,6 +13,7 @@ mod pgoutput;
 mod position;
 mod prepare;
 mod publication;
+mod renames;
 mod slot;
 mod snapshot;
 mod stream;
@@ -43,7 +45,7 @@ impl Driver for PostgresSource {
     }
 
     fn position_keys(&self) -> &'static [&'static str] {
-        &["table-name", "schema-name", "publication.name"]
+        &["publication.name"]
     }
 
     fn remains(&self, task_id: Uuid) -> Option<String> {
@@ -56,7 +58,9 @@ impl Driver for PostgresSource {
     fn pause_notice(&self, task_id: Uuid, table: &str, continues: bool) -> Option<String> {
         Some(match continues {
             true => format!(
-                "The other tables of its connection continue, so {table} takes a new snapshot when it is resumed."
+                "The replication slot leat_{} retains up to 1 GiB of WAL for {table}. After that, {table} skips its \
+                 changes, and takes a new snapshot when it is resumed.",
+                task_id.simple()
             ),
             false => format!(
                 "The replication slot leat_{} retains WAL until {table} is resumed or dropped. That can \
@@ -67,9 +71,10 @@ impl Driver for PostgresSource {
     }
 
     fn option_keys(&self) -> &'static [&'static str] {
-        // All but the first are accepted for scripts that were written for Flink CDC.
+        // All but the first two are accepted for scripts that were written for Flink CDC.
         option_keys![
             "publication.name",
+            "column.*",
             "changelog-mode",
             "chunk-*",
             "connect.*",
@@ -121,7 +126,7 @@ impl Source for PostgresSource {
     }
 
     fn is_at_boundary(&self, table: &Table, position: &[u8]) -> bool {
-        Position::parse(position).is_ok_and(|it| it.index_of(table).is_some() && it.is_at_boundary())
+        Position::parse(position).is_ok_and(|it| it.is_complete(table) && it.is_at_boundary())
     }
 
     async fn measure(&self, cx: Context<'_>, tables: &[Table], position: &[u8]) -> Result<()> {

@@ -39,6 +39,8 @@ pub(super) enum Change<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Relation<'a> {
     pub(super) oid: u32,
+    pub(super) schema: &'a [u8],
+    pub(super) name: &'a [u8],
     pub(super) has_full_identity: bool,
     /// Names, and OIDs of types.
     pub(super) columns: Vec<(&'a [u8], u32)>,
@@ -112,7 +114,7 @@ fn parse_data(mut bytes: &[u8]) -> Option<Message<'_>> {
 }
 
 fn relation<'a>(input: &mut &'a [u8]) -> Option<Relation<'a>> {
-    let (oid, _schema, _name) = (input.try_get_u32().ok()?, string(input)?, string(input)?);
+    let (oid, schema, name) = (input.try_get_u32().ok()?, string(input)?, string(input)?);
     let has_full_identity = input.try_get_u8().ok()? == b'f';
     let mut columns = Vec::new();
     for _ in 0..input.try_get_u16().ok()? {
@@ -120,7 +122,7 @@ fn relation<'a>(input: &mut &'a [u8]) -> Option<Relation<'a>> {
         let (type_oid, _modifier) = (input.try_get_u32().ok()?, input.try_get_i32().ok()?);
         columns.push((name, type_oid));
     }
-    Some(Relation { oid, has_full_identity, columns })
+    Some(Relation { oid, schema, name, has_full_identity, columns })
 }
 
 fn tuple<'a>(input: &mut &'a [u8]) -> Option<Tuple<'a>> {

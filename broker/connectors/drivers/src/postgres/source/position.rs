@@ -15,7 +15,7 @@ pub(super) struct Position {
     /// No transaction that committed before it is needed again.
     #[prost(uint64, tag = "4")]
     pub(super) lsn: u64,
-    /// The tables that have a whole snapshot and every change since. Any other needs a snapshot.
+    /// The tables whose changes are read. Any other needs a snapshot.
     #[prost(message, repeated, tag = "5")]
     pub(super) tables: Vec<TablePosition>,
     /// While the keys of a truncated table are deleted, the commit LSN of that transaction plus 1.
@@ -38,6 +38,12 @@ pub(super) struct TablePosition {
     pub(super) changes: u64,
     #[prost(message, required, tag = "5")]
     pub(super) fingerprint: Fingerprint,
+    /// If it is not 0, the stream has passed changes of the table, and the slot retains the WAL from here on.
+    #[prost(uint64, tag = "6")]
+    pub(super) resume_lsn: u64,
+    /// The table needs a snapshot, after the changes that precede it.
+    #[prost(bool, tag = "7")]
+    pub(super) is_stale: bool,
 }
 
 impl Position {
@@ -53,6 +59,28 @@ impl Position {
 
     pub(super) fn index_of(&self, table: &Table) -> Option<usize> {
         self.tables.iter().position(|it| it.belongs_to(table))
+    }
+
+    /// Whether a table's topic has a whole snapshot, which no statement in PostgreSQL has outdated.
+    pub(super) fn has_snapshot(&self, table: &Table) -> bool {
+        self.index_of(table).is_some_and(|entry| !self.tables[entry].is_stale)
+    }
+
+    /// Whether a table's topic has its snapshot and every change since.
+    pub(super) fn is_complete(&self, table: &Table) -> bool {
+        self.index_of(table).is_some_and(|entry| self.tables[entry].is_complete())
+    }
+
+    /// Where the first change is that the stream has passed.
+    pub(super) fn resume_lsn(&self) -> u64 {
+        self.tables.iter().map(|it| it.resume_lsn).filter(|lsn| *lsn > 0).min().unwrap_or(u64::MAX)
+    }
+
+    /// Goes back to the first change of a table that the stream has passed. The others skip what they have.
+    pub(super) fn rewind_for(&mut self, entry: usize) {
+        if let lsn @ 1.. = std::mem::take(&mut self.tables[entry].resume_lsn) {
+            self.lsn = self.lsn.min(lsn);
+        }
     }
 
     /// The consistent point of the first snapshot that the stream has yet to reach.
@@ -72,6 +100,10 @@ impl Position {
 }
 
 impl TablePosition {
+    pub(super) fn is_complete(&self) -> bool {
+        !self.is_stale && self.resume_lsn == 0
+    }
+
     pub(super) fn belongs_to(&self, table: &Table) -> bool {
         self.id == table.id.as_bytes() && self.resync_id == table.resync_id
     }

@@ -41,6 +41,9 @@ pub(super) async fn prepare(cx: Context<'_>, table: &mut Table) -> Result<()> {
     }
     infer_schema(cx, table, &relation, server)?;
     let capture = Capture::inspect(&mut sql, table, &publication).await?.map_err(Error::Fatal)?;
+    if let Some(missing) = capture.missing_column(table) {
+        return Err(Error::Fatal(missing));
+    }
     if capture.partitions.iter().any(|it| !it.has_full_identity) {
         return Err(Error::Fatal(capture.identity_remedy(false)));
     }
@@ -106,7 +109,8 @@ fn infer_schema(cx: Context<'_>, table: &mut Table, relation: &Relation, server:
     }
     // Within a transaction, two rows can share a deferrable key.
     if table.primary_key.is_empty() && !relation.is_key_deferrable {
-        let column = |part: &usize| table.columns.iter().position(|it| relation.position(&it.name) == Some(*part));
+        let position = |column| relation.position(capture::source_name(table, column));
+        let column = |part: &usize| table.columns.iter().position(|it| position(it) == Some(*part));
         table.primary_key = relation.primary_key.iter().map(column).collect::<Option<_>>().unwrap_or_default();
     }
     if table.primary_key.is_empty() {
@@ -124,7 +128,7 @@ async fn check_privileges(
     table: &Table,
     capture: &Capture,
 ) -> Result<()> {
-    let (oid, numbers) = (capture.relation.oid.to_string(), capture::attribute_numbers(capture.attributes.iter()));
+    let (oid, numbers) = (capture.relation.oid.to_string(), capture::attribute_numbers(capture.present()));
     let row = sql.query(PRIVILEGES, &[&oid, &numbers]).await?.pop().unwrap_or_default();
     let [can_select, has_policies, is_owner, can_create, has_children] =
         std::array::from_fn(|index| row.is_true(index));
@@ -149,7 +153,7 @@ async fn check_privileges(
 }
 
 fn warn_of_text_order(cx: Context<'_>, table: &Table, capture: &Capture) {
-    let columns = table.columns.iter().zip(&capture.attributes).filter(|(column, attribute)| {
+    let columns = capture.columns(table).filter(|(column, attribute)| {
         let is_text = matches!(attribute.base_type, Some(PgType::TEXT | PgType::VARCHAR | PgType::BPCHAR));
         !is_text && column.data_type == LogicalType::String && attribute.logical_type() == LogicalType::String
     });
@@ -161,13 +165,14 @@ fn warn_of_text_order(cx: Context<'_>, table: &Table, capture: &Capture) {
 }
 
 fn warn_of_narrow_types(cx: Context<'_>, table: &Table, capture: &Capture) {
-    for (column, attribute) in table.columns.iter().zip(&capture.attributes) {
+    for (column, attribute) in capture.columns(table) {
         let is_unbounded = attribute.base_type == Some(PgType::NUMERIC) && attribute.numeric_digits().is_none();
         if capture::converter(column, attribute).is_ok_and(|(_, rounds)| rounds) {
             cx.reporter.warn(table.id, &capture::precision_loss(column, attribute));
         } else if is_unbounded && matches!(column.data_type, LogicalType::Decimal(..)) {
             let message = format!(
-                "the column {} has no precision in PostgreSQL; a row that does not fit {} is rejected",
+                "the column {} has no precision in PostgreSQL; its values are rounded to {}, and a row with a larger \
+                 one is rejected",
                 column.name, column.data_type
             );
             cx.reporter.warn(table.id, &message);

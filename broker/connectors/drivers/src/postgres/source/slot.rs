@@ -8,7 +8,8 @@ use crate::postgres::client::{Client, Result};
 
 const STATUS: &str = "
     SELECT coalesce(confirmed_flush_lsn, '0/0'), coalesce(restart_lsn, '0/0'), pg_current_wal_flush_lsn(), active,
-        wal_status = 'lost' OR restart_lsn IS NULL OR to_jsonb(s) ->> 'invalidation_reason' IS NOT NULL
+        wal_status = 'lost' OR restart_lsn IS NULL OR to_jsonb(s) ->> 'invalidation_reason' IS NOT NULL,
+        safe_wal_size
     FROM pg_replication_slots s WHERE slot_name = $1 AND database = current_database()";
 
 /// The identity of a server's WAL.
@@ -52,7 +53,9 @@ pub(super) struct SlotStatus {
     pub(super) confirmed_lsn: u64,
     restart_lsn: u64,
     /// The end of the WAL.
-    end_lsn: u64,
+    pub(super) end_lsn: u64,
+    /// How much more WAL the slot can retain, if `max_slot_wal_keep_size` limits that.
+    pub(super) safe_bytes: Option<i64>,
     pub(super) is_active: bool,
     is_invalid: bool,
 }
@@ -107,6 +110,7 @@ impl Slot {
             confirmed_lsn: parse_lsn(row.text(0))?,
             restart_lsn: parse_lsn(row.text(1))?,
             end_lsn: parse_lsn(row.text(2))?,
+            safe_bytes: row.parse(5).ok(),
             is_active: row.is_true(3),
             is_invalid: row.is_true(4),
         }))

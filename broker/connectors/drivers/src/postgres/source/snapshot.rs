@@ -1,11 +1,11 @@
 //! Copies a table as of a slot's consistent point, in as many commits as it takes. It replaces what
-//! the topic had, so an interrupted snapshot is simply repeated.
+//! the topic had, so an interrupted snapshot is simply repeated. The other tables continue meanwhile.
 
 use std::borrow::Cow;
 use std::time::Duration;
 
 use leat_connector_api::{Error, Record};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::capture::Capture;
 use super::event::{Buffers, EventWriter};
@@ -14,15 +14,16 @@ use super::pgoutput::{Field, Transaction, Tuple};
 use super::position::{Position, TablePosition};
 use super::publication::LOCK_NOT_AVAILABLE;
 use super::slot::{Server, Slot};
+use super::stream::{self, Stream};
 use super::task::{Exit, Result, Task};
 use super::wait::{CHECK_INTERVAL, Waiter};
 use super::{connect, now_ms};
-use crate::postgres::client::{Client, CopyMessage};
+use crate::postgres::client::{self, Client, CopyMessage};
 
 /// The server is silent while it waits for transactions, or scans dead rows.
 const TIMEOUT: Duration = Duration::from_secs(600);
-/// When the other tables get a warning that the copy delays them.
-const WARNING_DELAY: Duration = Duration::from_secs(10);
+/// How long rows are copied before the other tables get their turn, unless the buffer fills.
+const TURN: Duration = Duration::from_millis(100);
 /// How much of an oversized row the rejected topic gets.
 const EXCERPT_BYTES: usize = 1024;
 
@@ -34,6 +35,9 @@ pub(super) async fn publish_next(task: &mut Task<'_>, server: Server) -> Result<
     let mut candidates = Vec::new();
     for index in task.missing_snapshots() {
         candidates.push((index, task.inspect(index).await.map_err(|exit| exit.confine(index))?.relation));
+    }
+    if task.position.tables.iter().all(|it| it.is_stale) && !next_slot(task).can_be_created(&mut task.sql).await? {
+        task.forget_tables("PostgreSQL has no free replication slot");
     }
     let (cx, tables, publication, slot) = (task.cx, task.tables, task.publication.clone(), next_slot(task));
     let mut sql = connect(cx, &task.config).await?;
@@ -72,23 +76,30 @@ pub(super) async fn take(task: &mut Task<'_>, server: Server, index: usize) -> R
     replication.set_timeout(Some(TIMEOUT));
     let commit_lsn = begin(task, &mut replication, server, &capture).await?;
     task.cx.reporter.running();
+    task.confirmed_lsn_max = Some(commit_lsn);
+    match stream::read_backlog(task, index, commit_lsn).await {
+        Err(Exit::Error(client::Error::TooManyConnections(_))) => {
+            task.warn_of_skipped_changes(index, "PostgreSQL has no free WAL sender");
+        }
+        result => result?,
+    }
 
-    let mut writer = capture.writer(index, table);
+    let mut writer = capture.writer(task.cx.reporter, (index, table));
     writer.begin(Transaction { commit_lsn, timestamp_ms: now_ms() }, true);
-    let offsets = task.output.end_offsets(index).await?;
-    let is_repeated = offsets.iter().any(|offset| *offset > 0);
-    if is_repeated && table.primary_key.is_empty() {
+    if task.output.begin_replacement(index).await? && table.primary_key.is_empty() {
         writer.write_truncation(task.output);
     }
     replication.start_copy(&format!("COPY ({}) TO STDOUT", capture.select())).await?;
-    copy(task, index, &mut replication, &mut writer).await?;
-    drop(replication);
-    if is_repeated && !table.primary_key.is_empty() {
+    Rows { index, replication, writer, buffers: Buffers::default(), read_at: Instant::now() }.copy(task).await?;
+    if !table.primary_key.is_empty() {
         task.commit().await?;
-        task.output.delete_keys_before(index, &offsets).await?;
+        task.output.delete_replaced(index).await?;
     }
     let (id, resync_id) = (table.id.as_bytes().to_vec(), table.resync_id);
-    task.position.tables.push(TablePosition { id, resync_id, commit_lsn, changes: 0, fingerprint });
+    task.position.tables.retain(|it| !it.belongs_to(table));
+    task.position.tables.push(TablePosition { id, resync_id, commit_lsn, fingerprint, ..TablePosition::default() });
+    // The other tables skip the changes that they receive again.
+    (task.position.lsn, task.confirmed_lsn_max) = (task.position.lsn.min(commit_lsn), None);
     task.commit().await?;
     task.cx.reporter.snapshotting(table.id, false);
     Ok(())
@@ -136,29 +147,75 @@ async fn lock(replication: &mut Client, capture: &Capture) -> Result<()> {
     Err(Error::Transient(format!("{} was rewritten as its snapshot began", capture.relation.sql_name())).into())
 }
 
-async fn copy(task: &mut Task<'_>, index: usize, replication: &mut Client, writer: &mut EventWriter<'_>) -> Result<()> {
-    let (mut buffers, columns) = (Buffers::default(), task.tables[index].columns.len());
-    let mut warn_at = Some(Instant::now() + WARNING_DELAY);
-    loop {
-        match replication.read_copy().await? {
-            CopyMessage::Data(line) => writer.write(None, Some(&parse_line(&line, columns)), &mut buffers, task.output),
-            CopyMessage::Truncated(start) => reject_oversized(task, index, &start),
-            CopyMessage::Done => return Ok(()),
-        }
-        if task.output.is_full() {
-            task.commit().await?;
-            task.measure().await?;
-            if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
-                let warning = format!("its changes have had to wait for the snapshot of {}", task.tables[index].name);
-                task.streaming_tables().iter().for_each(|table| task.cx.reporter.warn(table.id, &warning));
+/// The rows of a snapshot.
+struct Rows<'a> {
+    /// Of their table.
+    index: usize,
+    replication: Client,
+    writer: EventWriter<'a>,
+    buffers: Buffers,
+    read_at: Instant,
+}
+
+impl Rows<'_> {
+    async fn copy(mut self, task: &mut Task<'_>) -> Result<()> {
+        let (reporter, others) = (task.cx.reporter, task.streaming_tables());
+        if !others.is_empty() {
+            match Stream::open(task).await {
+                Ok(mut stream) => {
+                    while self.read(stream.task).await? {
+                        stream = stream.take_turn().await.map_err(Exit::unconfined)?;
+                    }
+                    return Ok(());
+                }
+                Err(Exit::Error(client::Error::TooManyConnections(error))) => {
+                    let reason = format!("its changes wait for the snapshot of another table: {error}");
+                    others.iter().for_each(|table| reporter.blocked(table.id, Some(&reason)));
+                }
+                Err(exit) => return Err(exit.unconfined()),
             }
         }
+        while self.read(task).await? {
+            if task.output.is_full() {
+                task.commit().await?;
+                task.measure().await?;
+            }
+        }
+        others.iter().for_each(|table| reporter.blocked(table.id, None));
+        Ok(())
+    }
+
+    /// Buffers rows for one turn. Returns whether there can be more.
+    async fn read(&mut self, task: &mut Task<'_>) -> Result<bool> {
+        let (end, columns, mut has_read) = (Instant::now() + TURN, task.tables[self.index].columns.len(), false);
+        while !task.output.is_full()
+            && let Ok(message) = timeout_at(end, self.replication.read_copy()).await
+        {
+            match message? {
+                CopyMessage::Data(line) => {
+                    self.writer.write(None, Some(&parse_line(&line, columns)), &mut self.buffers, task.output);
+                }
+                CopyMessage::Truncated(start) => {
+                    let whole_fields = memchr::memchr_iter(b'\t', &start).count();
+                    let key = self.writer.key(&parse_line(&start, whole_fields), &mut self.buffers);
+                    reject_oversized(task, self.index, key, &start);
+                }
+                CopyMessage::Done => return Ok(false),
+            }
+            has_read = true;
+        }
+        if has_read {
+            self.read_at = Instant::now();
+        } else if self.read_at.elapsed() > TIMEOUT {
+            return Err(Error::transient("PostgreSQL has stopped sending the rows of a snapshot").into());
+        }
+        Ok(true)
     }
 }
 
-pub(super) fn reject_oversized(task: &mut Task<'_>, index: usize, start: &[u8]) {
+pub(super) fn reject_oversized(task: &mut Task<'_>, index: usize, key: Option<&[u8]>, start: &[u8]) {
     let reason = format!("the row exceeds {} bytes; omit its large columns", task.cx.message_bytes_max);
-    task.output.reject(index, Record { value: start.get(..EXCERPT_BYTES), ..Record::default() }, &reason);
+    task.output.reject(index, Record { key, value: start.get(..EXCERPT_BYTES), ..Record::default() }, &reason);
 }
 
 /// Parses a row in the text format of `COPY`.

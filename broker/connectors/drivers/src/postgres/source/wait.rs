@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::try_join;
-use leat_connector_api as api;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::stream::Stream;
@@ -56,9 +55,7 @@ impl Waiter {
                 };
                 match try_join(work, self.follow(task, &is_done)).await {
                     Ok((result, ())) => result,
-                    // In this form, it is not confined to the table of the snapshot.
-                    Err(Exit::Error(error)) => Err(api::Error::from(error).into()),
-                    Err(exit) => Err(exit),
+                    Err(exit) => Err(exit.unconfined()),
                 }
             }
         };

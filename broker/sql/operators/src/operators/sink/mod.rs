@@ -38,6 +38,8 @@ struct SinkOperator {
     changes: Option<ChangeBuffer>,
     overflow: Overflow,
     writes_every_update: bool,
+    /// See [`leat_plan::graph::Limits::writes_only_changes`].
+    writes_only_changes: bool,
     /// The next input row, and how many of its copies are emitted.
     next_row: usize,
     emitted_copies: i64,
@@ -135,6 +137,7 @@ pub(super) fn build(sink: &Sink, setup: &Setup) -> Built {
         changes,
         overflow,
         writes_every_update: setup.writes_every_update,
+        writes_only_changes: setup.limits.writes_only_changes && !setup.writes_every_update,
         next_row: 0,
         emitted_copies: 0,
     }))
@@ -219,6 +222,12 @@ impl SinkOperator {
         let Some(changes) = &mut self.changes else { return Ok(()) };
         let mut net = NetRows::new();
         for outcome in changes.outcomes() {
+            if self.writes_only_changes && matches!(self.overflow, Overflow::Deletions(_)) {
+                changes.net_rows(&outcome, &mut net);
+                if net.is_empty() {
+                    continue;
+                }
+            }
             match &mut self.overflow {
                 Overflow::Deletions(deletions) if outcome.is_deleted && !is_flush => {
                     deletions.add(cx.state, outcome.row, outcome.time)?;

@@ -169,6 +169,14 @@ impl TaskStatus {
         self.0.lock().tables.values().any(|table| table.report.is_snapshotting)
     }
 
+    /// Whether a snapshot makes progress.
+    pub fn is_copying(&self) -> bool {
+        let is_copying = |TableProgress { report, blocker, .. }: &TableProgress| {
+            report.is_snapshotting && report.is_running && !report.is_paused && blocker.is_none()
+        };
+        self.0.lock().tables.values().any(is_copying)
+    }
+
     /// Whether a source may owe records of a table: it does not run, takes a snapshot, or has a backlog.
     pub fn is_behind(&self, table: Uuid) -> bool {
         let progress = self.0.lock();

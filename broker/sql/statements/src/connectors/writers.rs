@@ -1,0 +1,167 @@
+//! The pipelines that write a sink, and the rows that ended ones have left in it.
+
+use std::time::Duration;
+
+use leat_admin::Caller;
+use leat_metadata::record::{OutputCleanup, PipelinePaused, StatementStored};
+use leat_metadata::{GENERATIONS_MAX, Image, Kind, SQL_REVISION_LEVEL, Statement, Topic};
+use leat_plan::graph::Graph;
+use leat_planner::notice::{Code, Notice};
+use leat_planner::optimize;
+use leat_sql_runtime::boundary::{self, NoBoundary};
+use leat_sql_runtime::{CatalogEntry, Pipelines};
+
+use super::conflict;
+use crate::stored::{StoredStatement, commit_all, to_record};
+use crate::topic_rows::{self, Row};
+use crate::{Failure, cleanup, progress, read_your_writes, restart, topics};
+
+/// How long `RESYNC` waits for the pipelines of a sink to catch up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How soon a broker repeats a failed correction, or notices that it leads the metadata.
+const CORRECTION_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Warnings for a pipeline that is about to write a sink with a key.
+pub(crate) async fn warnings(pipelines: &Pipelines, sink: &str) -> Result<Vec<Notice>, Failure> {
+    let image = pipelines.server.image();
+    let Some(topic) = keyed_topic(pipelines, &image, sink) else { return Ok(Vec::new()) };
+    let message = if image.pipeline_writing_to(topic.id).is_some() {
+        format!(
+            "Another pipeline writes {sink}. If a key moves from one to the other, its row can be deleted: combine such \
+             queries with UNION ALL."
+        )
+    } else if has_old_rows(pipelines, &image, topic).await? {
+        format!(
+            "{sink} keeps the rows of earlier pipelines that this one does not write. RESUME {sink} RESYNC deletes them."
+        )
+    } else {
+        return Ok(Vec::new());
+    };
+    Ok(vec![Notice::warning(Code::ExistingData, message)])
+}
+
+/// Deletes the rows of ended pipelines that the current ones have not written again. Returns what has become of them.
+pub(super) async fn delete_old_rows(pipelines: &Pipelines, sink: &str) -> Option<Notice> {
+    match try_delete_old_rows(pipelines, sink).await {
+        Ok(has_deleted) => has_deleted.then(|| {
+            Notice::new(
+                Code::ExistingData,
+                format!("The rows of {sink} that only earlier pipelines wrote are deleted."),
+            )
+        }),
+        Err(reason) => {
+            let message = format!("{sink} keeps the rows that only earlier pipelines wrote: {reason}.");
+            Some(Notice::warning(Code::ExistingData, message))
+        }
+    }
+}
+
+async fn try_delete_old_rows(pipelines: &Pipelines, sink: &str) -> Result<bool, Failure> {
+    let (server, image) = (&pipelines.server, pipelines.server.image());
+    let (Some(topic), catalog) = (keyed_topic(pipelines, &image, sink), pipelines.catalog(&image)) else {
+        return Ok(false);
+    };
+    let writers = Vec::from_iter(catalog.writers(topic.id));
+    if writers.is_empty() || !has_old_rows(pipelines, &image, topic).await? {
+        return Ok(false);
+    }
+    for writer in catalog.with_upstream(writers.clone()) {
+        catch_up(pipelines, writer, writers.iter().any(|it| it.statement.number == writer.statement.number)).await?;
+    }
+    // Otherwise a deletion could follow a new row of its key.
+    let set_paused = |paused: bool| {
+        let reason =
+            format!("RESYNC deletes the old rows of {sink}; if that was interrupted, RESUME it and repeat the RESYNC");
+        let record = PipelinePaused { paused, reason: paused.then_some(reason), ..PipelinePaused::default() };
+        let record = |it: &&CatalogEntry| PipelinePaused { name: it.statement.name.clone(), ..record.clone() };
+        commit_all(server, writers.iter().map(|it| Kind::PipelinePaused(record(it)).into()).collect())
+    };
+    set_paused(true).await?;
+    for writer in &writers {
+        progress::wait_until_paused(pipelines, writer.statement.number).await;
+    }
+    let select = |row: &Row, _| (!row.is_tombstone).then_some(row.timestamp);
+    let deletion = topic_rows::delete(pipelines, &mut None, topic, |writer| has_ended(&image, writer), select).await;
+    set_paused(false).await?;
+    Ok(deletion?.has_deleted)
+}
+
+/// Waits until a pipeline has written all rows that its sources have, after their snapshots.
+async fn catch_up(pipelines: &Pipelines, entry: &CatalogEntry, needs_history: bool) -> Result<(), Failure> {
+    let name = &entry.statement.name;
+    let plan = entry.plan.as_ref().filter(|_| !entry.statement.paused);
+    let plan = plan.ok_or_else(|| conflict(format!("{name} does not run")))?;
+    if needs_history && !restart::reads_all_history(&pipelines.server, plan).await? {
+        return Err(conflict(format!("{name} has not read all records of its sources")));
+    }
+    for source in entry.statement.topics.iter().flat_map(|topics| topics.inputs()) {
+        if !matches!(boundary::find(pipelines, source, CATCH_UP_TIMEOUT).await, Ok(_) | Err(NoBoundary::NoWriter)) {
+            return Err(conflict(format!("a source of {name} is not complete; repeat this once it is")));
+        }
+    }
+    let caught_up = read_your_writes::wait_for_pipeline(pipelines, entry.statement.number, CATCH_UP_TIMEOUT).await;
+    caught_up.map_err(|reason| conflict(format!("{name} is behind ({reason}); repeat this once it has caught up")))
+}
+
+fn keyed_topic<'a>(pipelines: &Pipelines, image: &'a std::sync::Arc<Image>, sink: &str) -> Option<&'a Topic> {
+    let connector = image.connector(sink).filter(|it| !super::is_source(pipelines, it))?;
+    let catalog = pipelines.catalog(image);
+    catalog.find(sink).ok()?.definition().filter(|it| !it.physical_columns().1.is_empty())?;
+    image.topic_by_id(connector.topic_id()).map(|topic| &**topic)
+}
+
+fn has_ended(image: &Image, writer: u64) -> bool {
+    cleanup::is_stale(image, &OutputCleanup { ended_below: u64::MAX, ..OutputCleanup::default() }, writer)
+}
+
+async fn has_old_rows(pipelines: &Pipelines, image: &Image, topic: &Topic) -> Result<bool, Failure> {
+    let is_old = |row: &Row| row.writer.is_some_and(|writer| has_ended(image, writer));
+    Ok(topic_rows::find(&pipelines.server, topic, is_old).await?.is_some())
+}
+
+/// On the metadata leader, starts the next generation of each pipeline from before feature level 6 that writes a sink,
+/// which then gets only changes. Runs until the broker stops.
+pub(crate) async fn correct_older(pipelines: &Pipelines) {
+    let (server, mut checked) = (&pipelines.server, Image::default());
+    let mut metadata_changes = server.applied();
+    while !matches!(tokio::time::timeout(CORRECTION_INTERVAL, metadata_changes.changed()).await, Ok(Err(_))) {
+        let image = server.image();
+        let is_leader = server.is_caught_up() && server.metadata.is_local_leader();
+        if image.level() < SQL_REVISION_LEVEL || !is_leader || image.has_same_statements(&checked) {
+            continue;
+        }
+        checked = Image::clone(&image);
+        let writes_sink = |it: &Statement| {
+            it.topics.as_ref().is_some_and(|topics| image.live_connectors().any(|it| it.topic_id() == topics.output))
+        };
+        for statement in
+            image.statements().filter(|it| writes_sink(it) && it.previous_generations.len() < GENERATIONS_MAX)
+        {
+            if let Err(reason) = crate::boxed(correct(pipelines, statement)).await {
+                tracing::warn!(pipeline = statement.name, %reason, "could not limit a sink to changes; trying again");
+                checked = Image::default();
+                tokio::time::sleep(CORRECTION_INTERVAL).await;
+            }
+        }
+    }
+}
+
+async fn correct(pipelines: &Pipelines, old: &Statement) -> Result<(), Failure> {
+    let Some(graph) = optimize::decode(&old.plan).ok().filter(|it| !it.limits.writes_only_changes) else {
+        return Ok(());
+    };
+    let plan = Graph { limits: graph.limits_for_connector(), ..graph }.into();
+    let stored = StoredStatement { flush_rows: old.flush_rows, ..StoredStatement::of(&pipelines.server, old) };
+    let record = StatementStored { resolution: old.resolution.clone(), ..stored.generation_record(old, &plan)? };
+    topics::transact(&pipelines.server, &Caller::internal(), |transaction| {
+        let image = transaction.image();
+        // A migration has taken a savepoint of this generation, and gives its successor these limits anyway.
+        let is_migrating = image.savepoints().any(|it| it.coordinator.is_some() && it.pipeline.number == old.number);
+        if !is_migrating && image.statement(&old.name).is_some_and(|current| **current == *old) {
+            transaction.push(to_record(record.clone()))?;
+        }
+        Ok(())
+    })
+    .await
+}

@@ -1,0 +1,132 @@
+"""Migrations in PostgreSQL while pipelines run."""
+
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+from ..wait import wait_until
+from ..workspace import ROOT
+from .own_rows import copied, sink
+from .postgres_source import LARGE_ROWS, Source, statement
+from .rig import Brokers, Rig
+
+
+def run_remedy(leat: Brokers, name: str) -> None:
+    leat.sql(leat.wait_state(name, "failed")["error"].split("to continue, run ")[1])
+
+
+def replace(leat: Brokers, name: str) -> None:
+    leat.sql(statement(name).replace("CREATE", "CREATE OR REPLACE"))
+
+
+def test_smoke_the_steps_of_the_manual_migrate_a_table(rig: Rig) -> None:
+    db, leat = rig.db, rig.leat
+    page = (ROOT / "docs/connectors/postgres-source.md").read_text().split("## Migrating a table")[1].split("\n## ")[0]
+    in_postgres, in_leat = re.findall(r"```sql\n(.*?)```", page, re.DOTALL)
+    db.execute("""
+        CREATE TABLE orders (id int PRIMARY KEY, amount numeric(5, 2)); ALTER TABLE orders REPLICA IDENTITY FULL;
+        CREATE TABLE archive (LIKE orders INCLUDING ALL); INSERT INTO orders VALUES (1, 1), (2, 2)""")
+    leat.sql(f"CREATE CONNECTION shop WITH ({db.options()});" + in_leat.replace(" OR REPLACE", "") + "INSERT INTO archive SELECT * FROM orders")
+    db.wait_rows("TABLE archive ORDER BY 1", db.execute("TABLE orders ORDER BY 1"))
+    db.execute(in_postgres + f"UPDATE orders SET amount = 1500, note = 'large' WHERE id = 1; INSERT INTO orders VALUES ({2**40}, 3, 'new')")
+    wait_until("the source warns", lambda: "amount as DECIMAL(12, 2)" in str(leat.connectors()["orders"]["warnings"]))
+    leat.sql(in_leat)
+    db.wait_rows("TABLE archive ORDER BY 1", db.execute("TABLE orders ORDER BY 1"))
+    assert all(record["value"] for record in leat.consume("archive")), "a row was deleted on the way"
+
+
+def test_a_rename_or_the_loss_of_a_used_column_skips_no_change(rig: Rig) -> None:
+    source = copied(rig)
+    db, leat = rig.db, rig.leat
+    source.add("other")
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    for step, (migration, table) in enumerate((("t RENAME v TO w", "t"), ("t RENAME id TO n", "t"), ("t RENAME TO u", "u"), ("u DROP w", "u"))):
+        db.execute(f"ALTER TABLE {migration}; INSERT INTO {table} VALUES ({10 + step}); DELETE FROM {table}; INSERT INTO other VALUES ({10 + step})")
+        leat.wait_state("t", "failed")
+        source.agree("other")
+        run_remedy(leat, "t")
+        db.execute(f"INSERT INTO {table} VALUES ({step})")
+        db.wait_rows("TABLE o", [(step, None)])
+    events = str(leat.consume("t"))
+    assert [events.count(f'"id":{10 + step},') + events.count(f"'id': {10 + step},") for step in range(4)] == [2] * 4, events
+    assert events.count('"op":"r"') + events.count("'op': 'r'") == 2, "there was another snapshot"
+
+
+def test_the_changes_before_a_snapshot_or_a_stop_are_read(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.add("t", "id int PRIMARY KEY, v varchar(9)")
+    source.add("other")
+    leat.sql("CREATE STREAM events (op STRING) WITH (kafka_topic='t', value_format='JSON')")
+    for count, migration in enumerate(("ALTER v TYPE text", "ALTER id TYPE int USING id + 0", None, "REPLICA IDENTITY DEFAULT"), 1):
+        if migration:
+            leat.kill(1)
+        else:
+            leat.sql("PAUSE t")
+        db.execute(f"INSERT INTO t VALUES (9, 'x'); DELETE FROM t WHERE id = 9; INSERT INTO other VALUES ({count + 2})")
+        if migration:
+            db.execute(f"ALTER TABLE t {migration}")
+            leat.start(1)
+        else:
+            source.agree("other")
+            leat.sql("RESUME t RESYNC")
+        leat.wait_rows("SELECT COUNT(*) FROM events WHERE op = 'c'", [[count]])
+        source.agree("t", "other")
+    source.fails("t", "REPLICA IDENTITY FULL")
+
+
+def test_an_unused_column_is_dropped_under_a_running_pipeline(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, unused int, n int", "VALUES (1, 0, 1)")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, total bigint)")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT id % 2, SUM(n) FROM t GROUP BY id % 2")
+    db.execute("ALTER TABLE t DROP unused; INSERT INTO t VALUES (3, 2)")
+    db.wait_rows("TABLE o", [(1, 3)])
+    source.warns("t", "has dropped unused")
+    replace(leat, "t")
+    db.execute("UPDATE t SET n = n + 1")
+    db.wait_rows("TABLE o", [(1, 5)])
+
+
+def test_a_table_without_a_key_deletes_rows_from_before_a_dropped_column(rig: Rig) -> None:
+    source = Source(rig)
+    source.create("t", "id int, v text, unused int", "VALUES (1, 'a', 5), (2, 'b', 5)")
+    source.read("t")
+    rig.db.execute("ALTER TABLE t DROP unused; DELETE FROM t WHERE id = 1")
+    source.agree("t")
+
+
+def test_unusual_values_keep_their_rows(rig: Rig) -> None:
+    source = Source(rig)
+    source.create("t", "id int PRIMARY KEY, at timestamptz, n numeric", "VALUES (1, 'infinity', 1.0 / 30000 / 7)")
+    source.read("t")
+    rig.db.execute("INSERT INTO t VALUES (2, '-infinity', 1 / 3.0 * 1.19)")
+    source.agree("t", query="SELECT id, at > '9000-01-01', at < '1000-01-01', (n * 1e9)::int FROM {} ORDER BY id")
+    source.warns("t", "rounded or clamped")
+    assert "9999-12-31T23:59:59.999999Z" in str(rig.leat.consume("t"))
+
+
+def test_a_snapshot_does_not_restart_for_a_new_table(rig: Rig) -> None:
+    source, leat = Source(rig), rig.leat
+    source.add("small")
+    source.create("large", rows=LARGE_ROWS.replace("2000", "10000"))
+    source.create("late")
+    with ThreadPoolExecutor() as pool:
+        creations = [pool.submit(leat.sql, statement("large"))]
+        wait_until("the copy has begun", lambda: leat.connectors().get("large", {}).get("rows"), interval_s=0.01)
+        creations.append(pool.submit(leat.sql, statement("late")))
+        rig.db.execute("INSERT INTO small VALUES (3)")
+        for creation in creations:
+            creation.result()
+    source.agree("small", "late")
+    assert leat.wait_state("large", "running")["rows"] == 10000
+    [(count,)] = leat.sql("CREATE STREAM s (op STRING) WITH (kafka_topic='small', value_format='JSON'); SELECT COUNT(*) FROM s WHERE op = 'c'")
+    assert count == 1, "the change was repeated after the snapshot"
+
+
+def test_a_publication_of_a_schema_publishes_its_tables(rig: Rig) -> None:
+    source = Source(rig)
+    source.create("t")
+    rig.db.execute(f"CREATE PUBLICATION p FOR {'TABLES IN SCHEMA public' if rig.db.server.version >= 15 else 'ALL TABLES'}")
+    source.read("t", options=", 'publication.name'='p'")
+    rig.db.execute("DELETE FROM t WHERE id = 1")
+    source.agree("t")
