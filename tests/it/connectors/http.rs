@@ -118,6 +118,25 @@ async fn a_deletion_is_marked_and_an_old_row_is_not_sent() {
 }
 
 #[tokio::test]
+async fn a_sink_of_an_avro_table_posts_json() {
+    let receiver = Receiver::start();
+    let mut fixture = Fixture::new(&receiver);
+    let script = format!(
+        "CREATE TABLE t (n INT, ts TIMESTAMP_LTZ(3), PRIMARY KEY (n) NOT ENFORCED) WITH ('connector'='upsert-kafka', \
+         'topic'='t', 'key.format'='json', 'value.format'='avro-confluent');
+         CREATE TABLE alerts FROM t WITH ('connector'='http', 'url'='{}');
+         INSERT INTO t VALUES (1, TIMESTAMP '2026-01-02 03:04:05.678')",
+        receiver.url(PATH)
+    );
+    fixture.execute(&script).await;
+    let row = receiver.wait_for(1)[0].json();
+    assert_eq!(row, json!({"n": 1, "ts": "2026-01-02T03:04:05.678Z"}));
+    produce(&fixture, [ProducerRecord::to("t").key(r#"{"n":1}"#)]).await;
+    assert_eq!(receiver.wait_for(2)[1].json(), json!({"n": 1, "__deleted": true}));
+    fixture.stop();
+}
+
+#[tokio::test]
 async fn only_allowed_hosts_are_reached_and_a_sink_recovers_when_its_host_is_allowed_again() {
     let (receiver, other) = (Receiver::start(), Receiver::start());
     let mut fixture = Fixture::new(&receiver);

@@ -11,7 +11,7 @@ pub enum Error {
     Fatal(String),
 }
 
-pub type Result<T> = std::result::Result<T, Error>;
+pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
     pub fn transient(message: impl Into<String>) -> Error {

@@ -24,9 +24,9 @@ pub struct Change {
     pub timestamp_ms: i64,
     /// A value for each of the table's columns. A deletion has only its primary key, and nulls.
     pub row: Vec<Value>,
-    /// A JSON object of the primary key.
+    /// For a message sink, a JSON object of the primary key. Otherwise the record's key.
     pub key: Option<Bytes>,
-    /// A JSON object of all columns; `None` for a deletion.
+    /// For a message sink, a JSON object of all columns. Otherwise the record's value. `None` for a deletion.
     pub value: Option<Bytes>,
 }
 

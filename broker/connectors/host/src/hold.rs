@@ -6,13 +6,13 @@ use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{self, BoxFuture};
-use leat_connector_api::Direction;
 use leat_disk::Pool;
 use leat_metadata::record::HoldOffsets;
 use leat_metadata::{Connector, ConnectorChange, ConnectorState, Image};
 use leat_node::holds::{Removal, RetentionHold};
 use leat_node::partition::Partition;
 use leat_protocol::Uuid;
+use leat_sql_runtime::connectors::is_source;
 use leat_sql_runtime::{Pipelines, log};
 use parking_lot::Mutex;
 
@@ -48,10 +48,10 @@ pub(crate) fn held_offset(sink: &Connector, partition: i32) -> i64 {
 }
 
 impl SinkHolds {
+    /// The sink that is furthest behind in a partition.
     fn sink_of<'a>(&self, image: &'a Image, partition: &Partition) -> Option<&'a Connector> {
-        let connector = image.live_connectors().find(|it| it.topic_id() == partition.group.topic_id)?;
-        let driver = self.pipelines.upgrade().and_then(|it| it.connectors.driver(&connector.kind));
-        driver.is_none_or(|it| matches!(it.direction(), Direction::Sink(_))).then_some(&**connector)
+        let sinks = image.live_connectors().filter(|it| it.topic_id() == partition.group.topic_id && !is_source(it));
+        sinks.min_by_key(|sink| held_offset(sink, partition.index())).map(|sink| &**sink)
     }
 
     /// Whether a hold has not moved for longer than that of a working sink would.

@@ -44,7 +44,7 @@ impl AuthContext<'_> {
             Some(connection) => self.require_connection(on_connection, connection)?,
             None => self.require_cluster(Alter)?,
         }
-        self.require(on_topic, &table.topic)?;
+        self.require(on_topic, table.sink_input().map_or(&table.topic, |input| &input.source.topic))?;
         self.require(Write, &format!("{}-rejected", table.topic))
     }
 }

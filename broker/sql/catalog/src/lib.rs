@@ -181,7 +181,8 @@ pub fn audit_entry(action: &Action) -> Option<(&'static str, Vec<&str>)> {
     Some(match action {
         Action::Define { definition, already_exists: false, .. } => {
             let connection = definition.connector.as_ref().and_then(|it| it.connection.as_deref());
-            ("CREATE", [definition.name.as_str(), &definition.topic].into_iter().chain(connection).collect())
+            let topic = definition.sink_input().map_or(&definition.topic, |input| &input.source.topic);
+            ("CREATE", [definition.name.as_str(), topic].into_iter().chain(connection).collect())
         }
         Action::DefineView { definition, already_exists: false, .. } => {
             ("CREATE VIEW", [definition.name.as_str()].into_iter().chain(view_topics(definition)).collect())

@@ -57,5 +57,6 @@ pub fn topics_to_delete(image: &Image, catalog: &Catalog, entry: &CatalogEntry) 
     let side_outputs = ["late", "rejected"].map(|suffix| format!("{}-{suffix}", definition.topic));
     let side_outputs =
         side_outputs.iter().filter(|_| catalog.definitions.is_orphaned(name) || definition.connector.is_some());
-    [&definition.topic].into_iter().chain(side_outputs).filter_map(|name| Some(image.topic(name)?.id)).collect()
+    let own = definition.sink_input().is_none().then_some(&definition.topic);
+    own.into_iter().chain(side_outputs).filter_map(|name| Some(image.topic(name)?.id)).collect()
 }

@@ -153,7 +153,7 @@ fn check_topic_deletable(
     table: &Definition,
 ) -> Result<(), Failure> {
     let image = server.image();
-    let Some(topic) = image.topic(&table.topic) else { return Ok(()) };
+    let Some(topic) = image.topic(&table.topic).filter(|_| table.sink_input().is_none()) else { return Ok(()) };
     if !server.config().delete_topic_enable {
         let message = format!("dropping {} deletes its topic, which requires delete.topic.enable=true", table.name);
         return Err(Failure::new(ErrorKind::Conflict, message).with_state(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE));
@@ -279,7 +279,11 @@ fn only_inserts(entry: &CatalogEntry, name: &str) -> bool {
 }
 
 fn read_by(visible: &Catalog, reader: &CatalogEntry, name: &str) -> Failure {
-    let kind = if reader.is_view() { "view" } else { "pipeline" };
+    let kind = match reader.definition() {
+        Some(table) if table.sink_input().is_some() => "sink",
+        _ if reader.is_view() => "view",
+        _ => "pipeline",
+    };
     let reader = shown_name(visible, &reader.statement.name);
     Failure::new(ErrorKind::Conflict, format!("{kind} {reader} reads {name}; drop it first"))
         .with_state(SqlState::DEPENDENT_OBJECTS_STILL_EXIST)

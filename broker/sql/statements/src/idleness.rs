@@ -48,8 +48,8 @@ fn awaited_sources<'a>(pipelines: &Pipelines, entry: &'a CatalogEntry, reports: 
         let pipelines = upstream.iter().filter_map(|&number| catalog.by_number(number)?.statement.topics.as_ref());
         let mut topics = pipelines.flat_map(|topics| topics.inputs()).chain(topic);
         let has_halted_connector = topics.any(|topic| {
-            let connector = image.live_connectors().find(|it| it.topic_id() == topic);
-            connector.is_some_and(|it| it.state() != ConnectorState::Running && is_source(it))
+            let connector = image.live_connectors().find(|it| it.topic_id() == topic && is_source(it));
+            connector.is_some_and(|it| it.state() != ConnectorState::Running)
         });
         has_halted_connector || upstream.iter().copied().any(is_halted)
     };

@@ -226,6 +226,13 @@ async fn followers(
         (Vec::new(), Vec::from_iter(old_definition.zip(new_definition).and_then(format_warning)));
     for (reader, recompiled) in affected(&before, &after, old) {
         let definitions = reader.definition().zip(recompiled.definition());
+        if let Some((old, new)) = definitions.and_then(|it| it.0.sink_input().zip(it.1.sink_input())) {
+            if (&old.source.topic, old.source.value_format) != (&new.source.topic, new.source.value_format) {
+                return Err(would_change(reader, name));
+            }
+            notices.push(keeps_old_columns(&reader.statement.name, &conflict(format!("it is a sink of {name}"))));
+            continue;
+        }
         if let Some(reason) = definitions.and_then(format_mismatch).filter(|_| old.topics.is_none()) {
             return Err(would_change(reader, name).with_hint(&format!("It cannot follow, because {reason}.")));
         }
@@ -363,6 +370,9 @@ pub(super) fn affected<'a>(
         (Ok(_), Err(_)) => true,
         (Ok(_), Ok(_)) if old.statement.is_virtual_view() && old.definition() != new.definition() => {
             view_plan(before, &old.statement).is_none_or(|plan| Some(plan) != view_plan(after, &new.statement))
+        }
+        (Ok(_), Ok(_)) if let Some(input) = old.definition().and_then(Definition::sink_input) => {
+            Some(input) != new.definition().and_then(Definition::sink_input)
         }
         (Ok(old), Ok(new)) => old != new,
     };

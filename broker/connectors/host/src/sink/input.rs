@@ -11,7 +11,7 @@ use leat_sql_runtime::account::Reservation;
 use super::cut::Cuts;
 use super::progress::{Progress, next_offset, set_position};
 use super::rejections::RejectionIndex;
-use super::rows::RowDecoder;
+use super::rows::{RowDecoder, undecoded};
 use crate::clients::{END_CHECK_INTERVAL, unavailable};
 use crate::key_set::KeySet;
 use crate::task::Task;
@@ -136,18 +136,18 @@ impl<'a> Input<'a> {
         // A granted overdraft delays other requests, so it must not be kept while a target is down.
         drop(self.task.reserve(bytes).await?);
         self.reservation.set(bytes as u64);
+        self.decoder.load_schemas(&self.task.pipelines, &self.records).await?;
         for record in std::mem::take(&mut self.records) {
-            let ConsumerRecord { partition, offset, leader_epoch, timestamp, key, value, .. } = record;
-            let position = Position { partition, offset, leader_epoch };
-            let change = Change { position, timestamp_ms: timestamp, row: Vec::new(), key, value };
+            let mut change = undecoded(&record);
             if self.is_deleted_before(&change)? {
                 continue;
             }
-            match self.decoder.decode(&change) {
-                Ok(row) => {
-                    progress.mark_read(position);
-                    self.changes.push_back(Change { row, ..change });
+            match self.decoder.decode(&record, &mut change) {
+                Ok(true) => {
+                    progress.mark_read(change.position);
+                    self.changes.push_back(change);
                 }
+                Ok(false) => {}
                 Err(reason) => progress.reject_undecodable(&change, &reason),
             }
         }

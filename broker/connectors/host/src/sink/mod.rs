@@ -34,7 +34,7 @@ pub(crate) async fn run(
     log: &mut StateLog<'_>,
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
-    let decoder = RowDecoder::new(table, task.definition(connector)?.timestamps);
+    let decoder = RowDecoder::new(&task.pipelines, table, &task.definition(connector)?)?;
     let rows_max = task.buffer_bytes() / (size_of::<Value>() * table.columns.len().max(1));
     let consumer = task.consumer(OffsetReset::None, rows_max.clamp(1, POLL_RECORDS_MAX)).await?;
     let progress = Progress::new(task, connector, consumer, &log.position())?;

@@ -1,37 +1,144 @@
 //! Decodes the records of a sink's topic.
 
-use leat_connector_api::{Change, Table};
-use leat_formats::ObjectReader;
-use leat_plan::TimestampFormat;
-use leat_values::value::Value;
+use bytes::Bytes;
+use leat_client::ConsumerRecord;
+use leat_connector_api::descriptors::Role;
+use leat_connector_api::{Change, Error, Position, Result, Table};
+use leat_formats::schema::VisibleSchemas;
+use leat_formats::{Decoder, Header, ObjectReader, RecordInput};
+use leat_plan::{Format, TimestampFormat};
+use leat_planner::compile::{Definition, SinkInput};
+use leat_sql_runtime::{Pipelines, latest_schema_sequence};
+use leat_values::value::{Type, Value};
+
+use crate::clients::unavailable;
 
 pub(super) struct RowDecoder<'a> {
     table: &'a Table,
-    reader: ObjectReader,
+    reader: Reader,
+}
+
+enum Reader {
+    /// The sink's own topic has JSON objects.
+    Own(ObjectReader),
+    Input(Box<InputReader>),
+}
+
+/// Reads the topic that a sink names with `FROM`.
+struct InputReader {
+    input: SinkInput,
+    decoder: Decoder,
+    /// The sink's columns, if its driver needs JSON.
+    json_fields: Option<Vec<(String, Type)>>,
+    timestamps: TimestampFormat,
+    row: Vec<Value>,
+}
+
+/// A record as a change without a row.
+pub(super) fn undecoded(record: &ConsumerRecord) -> Change {
+    let position = Position { partition: record.partition, offset: record.offset, leader_epoch: record.leader_epoch };
+    let (key, value) = (record.key.clone(), record.value.clone());
+    Change { position, timestamp_ms: record.timestamp, row: Vec::new(), key, value }
 }
 
 impl<'a> RowDecoder<'a> {
-    pub(super) fn new(table: &'a Table, timestamps: TimestampFormat) -> RowDecoder<'a> {
+    pub(super) fn new(pipelines: &Pipelines, table: &'a Table, definition: &Definition) -> Result<RowDecoder<'a>> {
         let columns = table.columns.iter().map(|column| (column.name.as_str(), column.data_type.data_type()));
-        RowDecoder { table, reader: ObjectReader::new(columns, timestamps) }
+        let Some(input) = definition.sink_input() else {
+            return Ok(RowDecoder { table, reader: Reader::Own(ObjectReader::new(columns, definition.timestamps)) });
+        };
+        let needs_json = definition.connector_role() == Some(Role::MessageSink);
+        let reader = InputReader {
+            input: input.clone(),
+            decoder: Decoder::new(&input.source, &pipelines.schemas).map_err(|it| Error::Fatal(it.to_string()))?,
+            json_fields: needs_json.then(|| columns.map(|(name, data_type)| (name.to_owned(), data_type)).collect()),
+            timestamps: definition.timestamps,
+            row: Vec::new(),
+        };
+        Ok(RowDecoder { table, reader: Reader::Input(Box::new(reader)) })
     }
 
-    /// Returns the row, or why the record is rejected.
-    pub(super) fn decode(&self, change: &Change) -> Result<Vec<Value>, String> {
-        let Table { columns, primary_key, .. } = self.table;
-        let mut row = vec![Value::Null; columns.len()];
-        match &change.value {
-            Some(value) => self.reader.read(value, &mut row).map_err(|error| format!("the value: {error}"))?,
-            None if primary_key.is_empty() => return Err("the value is null, and the table has no primary key".into()),
-            None if change.key.is_none() => return Err("both the key and the value are null".into()),
-            None => {}
+    /// Gets the schemas that records name. One that is missing afterwards does not exist. Cancellation safe.
+    pub(super) async fn load_schemas(&mut self, pipelines: &Pipelines, records: &[ConsumerRecord]) -> Result<()> {
+        let Reader::Input(reader) = &mut self.reader else { return Ok(()) };
+        let decoder = &mut reader.decoder;
+        if records.iter().any(|record| decoder.lacks_schema(&record_input(record, &headers(decoder, record)))) {
+            let latest = latest_schema_sequence(&pipelines.server).await;
+            let sequence_max = latest.map_err(|error| unavailable(error.message))?;
+            decoder.set_visible_schemas(VisibleSchemas { sequence_max, end_offset: 0 });
         }
-        // In a deletion, and in records of some Kafka clients, only the key has these columns.
-        if let Some(key) = &change.key
-            && primary_key.iter().any(|index| matches!(row[*index], Value::Null))
-        {
-            self.reader.read(key, &mut row).map_err(|error| format!("the key: {error}"))?;
-        }
-        Ok(row)
+        Ok(())
     }
+
+    /// Gives the change of a record its row. Returns false if the record is no row, or why it is rejected.
+    pub(super) fn decode(&mut self, record: &ConsumerRecord, change: &mut Change) -> Result<bool, String> {
+        match &mut self.reader {
+            Reader::Own(reader) => change.row = decode_own(reader, self.table, change)?,
+            Reader::Input(reader) => return reader.decode(&self.table.primary_key, record, change),
+        }
+        Ok(true)
+    }
+}
+
+fn decode_own(reader: &ObjectReader, table: &Table, change: &Change) -> Result<Vec<Value>, String> {
+    let Table { columns, primary_key, .. } = table;
+    let mut row = vec![Value::Null; columns.len()];
+    match &change.value {
+        Some(value) => reader.read(value, &mut row).map_err(|error| format!("the value: {error}"))?,
+        None if primary_key.is_empty() => return Err("the value is null, and the table has no primary key".into()),
+        None if change.key.is_none() => return Err("both the key and the value are null".into()),
+        None => {}
+    }
+    // In a deletion, and in records of some Kafka clients, only the key has these columns.
+    if let Some(key) = &change.key
+        && primary_key.iter().any(|index| matches!(row[*index], Value::Null))
+    {
+        reader.read(key, &mut row).map_err(|error| format!("the key: {error}"))?;
+    }
+    Ok(row)
+}
+
+impl InputReader {
+    fn decode(&mut self, key: &[usize], record: &ConsumerRecord, change: &mut Change) -> Result<bool, String> {
+        let (decoder, row) = (&mut self.decoder, &mut self.row);
+        let headers = headers(decoder, record);
+        let record = record_input(record, &headers);
+        // A tombstone follows the event of a deletion.
+        if decoder.is_deletion_event(record.value) || decoder.skips(&record) {
+            return Ok(false);
+        }
+        decoder.warnings().next_record();
+        let exists = match key {
+            [] => decoder.decode(&record, row).map(|()| true),
+            _ => decoder.decode_table(&record, row),
+        };
+        let exists = exists.map_err(|error| error.to_string())?;
+        for check in self.input.checks.iter().filter(|_| exists) {
+            check.is_true(row).map_err(|error| error.to_string())?;
+        }
+        change.row = self.input.columns.iter().map(|&it| std::mem::replace(&mut row[it], Value::Null)).collect();
+        if let Some(fields) = &self.json_fields {
+            let (key_fields, values): (Vec<_>, Vec<_>) =
+                key.iter().map(|&index| (fields[index].clone(), change.row[index].clone())).unzip();
+            change.key = (!key.is_empty()).then(|| self.to_json(&key_fields, &values));
+            change.value = exists.then(|| self.to_json(fields, &change.row));
+        }
+        Ok(true)
+    }
+
+    fn to_json(&self, fields: &[(String, Type)], values: &[Value]) -> Bytes {
+        let mut json = Vec::new();
+        leat_formats::encode(fields, values, Format::Json, self.timestamps, &mut json);
+        json.into()
+    }
+}
+
+fn headers<'r>(decoder: &Decoder, record: &'r ConsumerRecord) -> Vec<Header<'r>> {
+    let needed = record.headers.iter().filter(|_| decoder.needs_headers());
+    needed.map(|header| (&*header.key, header.value.as_deref())).collect()
+}
+
+fn record_input<'r>(record: &'r ConsumerRecord, headers: &'r [Header<'r>]) -> RecordInput<'r> {
+    let ConsumerRecord { partition, offset, timestamp, .. } = *record;
+    RecordInput { key: record.key.as_deref(), value: record.value.as_deref(), headers, timestamp, partition, offset }
 }

@@ -26,6 +26,13 @@ impl Graph {
         self.nodes.iter().any(|node| matches!(&node.kind, NodeKind::Normalize(it) if it.keeps_upserts))
     }
 
+    /// Whether it writes a record for each upsert that it reads, even one that changes no result.
+    pub fn passes_upserts(&self) -> bool {
+        let columns = self.deletion_columns();
+        let sinks = self.nodes.iter().filter(|node| matches!(node.kind, NodeKind::Sink(_)));
+        !self.limits.writes_only_changes && sinks.flat_map(|node| &node.inputs).any(|&it| !columns[it].is_empty())
+    }
+
     /// Its limits if its output is a connector's.
     pub fn limits_for_connector(&self) -> Limits {
         // One that skips the existing records may continue what another has written. Its filter would delete any row.

@@ -1,5 +1,5 @@
-//! Tables with a connector. Each is an ordinary table over a topic of its own, so compiling it needs
-//! neither its connection nor a secret.
+//! Tables with a connector. Each is an ordinary table over a topic of its own, unless it is a sink with an
+//! [input](super::sink_input). Compiling one needs neither its connection nor a secret.
 
 use leat_connector_descriptors::{ALL, Descriptor, Role, choices};
 use leat_plan::ColumnOrigin;
@@ -11,7 +11,7 @@ use super::context::CompileContext;
 use super::insert::resolve_source;
 use super::schemas::is_flink_format_option;
 use super::source::Options;
-use super::{Action, Catalog, Definition, Dialect, Session};
+use super::{Action, Catalog, Definition, Dialect, Session, SinkInput};
 use crate::notice::{Code, Notice};
 use crate::sql::{self, ConnectorStatement, Define, Error, Setting, StatementKind};
 
@@ -64,11 +64,14 @@ fn alternative(name: &str) -> String {
 }
 
 /// What moves the records of a table's topic from or to another system.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ConnectorDefinition {
     pub kind: &'static Descriptor,
     /// The name after `USING CONNECTION`.
     pub connection: Option<String>,
+    /// What a sink reads instead of a topic of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input: Option<Box<SinkInput>>,
 }
 
 fn is_driver_option(name: &str) -> bool {
@@ -92,13 +95,18 @@ impl Define {
 }
 
 impl Definition {
-    /// The columns that its records store, and the primary key as indexes of those.
-    pub fn physical_columns(&self) -> (Vec<(String, LogicalType)>, Vec<usize>) {
+    /// The indexes of the columns that its records store.
+    pub(super) fn physical_indexes(&self) -> Vec<usize> {
         let is_stored = |index: &usize| {
             let column = &self.columns[*index];
             column.computed.is_none() && matches!(column.origin, ColumnOrigin::Key(_) | ColumnOrigin::Value(_))
         };
-        let stored: Vec<usize> = (0..self.columns.len()).filter(is_stored).collect();
+        (0..self.columns.len()).filter(is_stored).collect()
+    }
+
+    /// The columns that its records store, and the primary key as indexes of those.
+    pub fn physical_columns(&self) -> (Vec<(String, LogicalType)>, Vec<usize>) {
+        let stored = self.physical_indexes();
         let key = self.key_columns().iter().filter_map(|key| stored.iter().position(|it| it == key)).collect();
         let columns = stored.iter().map(|&index| &self.columns[index]);
         (columns.map(|it| (it.name.clone(), it.logical_type.clone())).collect(), key)
@@ -107,6 +115,11 @@ impl Definition {
     /// Its connector, if it has one.
     pub fn connector_kind(&self) -> Option<&'static Descriptor> {
         self.connector.as_ref().map(|connector| connector.kind)
+    }
+
+    /// What it reads, if it is a sink without a topic of its own.
+    pub fn sink_input(&self) -> Option<&SinkInput> {
+        self.connector.as_ref()?.input.as_deref()
     }
 
     /// What its connector moves, if it has one.
@@ -123,7 +136,8 @@ impl ConnectorDefinition {
                 .expected(format!("'connector' = {} in WITH", choices()))),
             (Some(kind), connection) => {
                 session.corrections().require_extended_syntax("a connector", define.name.at)?;
-                Ok(Some(ConnectorDefinition { kind, connection: connection.as_ref().map(|it| it.text.clone()) }))
+                let connection = connection.as_ref().map(|it| it.text.clone());
+                Ok(Some(ConnectorDefinition { kind, connection, input: None }))
             }
         }
     }
@@ -191,13 +205,16 @@ impl ConnectorDefinition {
     }
 }
 
-/// Refuses a connector in `CREATE ... AS`, and adds a notice if a query reads a sink.
+/// Refuses a connector in `CREATE ... AS` and a sink without rows, and adds a notice if a query reads a sink.
 pub(super) fn check_query(
     kind: &StatementKind,
     catalog: &Catalog,
     session: &Session,
     context: &CompileContext,
 ) -> Result<(), Error> {
+    if !matches!(kind, StatementKind::Describe { .. } | StatementKind::ShowCreate { .. }) {
+        kind.source_names().into_iter().try_for_each(|name| super::sink_input::check_has_rows(name, catalog))?;
+    }
     let query = match kind {
         // Earlier releases ignored the option.
         StatementKind::CreateAs(create)

@@ -50,6 +50,7 @@ mod schemas;
 mod scope;
 mod session;
 mod similar;
+mod sink_input;
 mod source;
 mod statement;
 mod strict;
@@ -96,6 +97,7 @@ pub use session::{
     AllowedValues, DIALECT_SETTING, DialectRules, JOIN_ORDER_SETTING, MATERIALIZED_SETTING, QUERY_SETTINGS,
     RECORD_CACHE_SETTING, SETTINGS, Session, TYPE_PREFIX, ZONE_SETTING, is_secret_setting, types_of,
 };
+pub use sink_input::SinkInput;
 pub use statement::compile;
 pub use system::{ClientInfo, CursorInfo, ParameterChange, StatementInfo};
 pub use user_function::{FUNCTION_PREFIX, FunctionAction, UserFunction, UserFunctions};

@@ -224,54 +224,7 @@ impl Pull {
         for expr in self.columns.iter().map(|field| &field.expr).chain(&self.filter) {
             expr.for_each_column(&mut |index| is_used.get_mut(index).into_iter().for_each(|is_used| *is_used = true));
         }
-        let columns = table.columns.iter().zip(is_used).map(|(column, is_used)| match column.origin {
-            ColumnOrigin::Value(_) if !is_used => {
-                Column { name: column.name.clone(), data_type: Type::BigInt, origin: ColumnOrigin::RowOffset }
-            }
-            _ => {
-                Column { name: column.name.clone(), data_type: column.data_type.clone(), origin: column.origin.clone() }
-            }
-        });
-        let row_time = Column { name: "ROWTIME".to_owned(), data_type: Type::BigInt, origin: ColumnOrigin::RowTime };
-        Source {
-            name: table.name.clone(),
-            topic: table.topic.clone(),
-            key_format: if table.key_format == Format::None { Format::Json } else { table.key_format },
-            key_window: table.key_window,
-            value_format: table.value_format,
-            unwrapped: table.unwrapped,
-            schemas: table.schemas.clone(),
-            columns: columns.chain([row_time]).collect(),
-            event_time: None,
-            out_of_orderness_ms: 0,
-            idle_timeout_ms: None,
-            max_future_ms: None,
-            upstream_watermark: false,
-            watermark_from_writer: false,
-            writer: None,
-            unordered_history: false,
-            idle_keeps_empty_windows: false,
-            final_results_only: false,
-            // A pipeline writes NaN and infinity as strings, which version 1 cannot read back.
-            casts: if table.materialized && !self.rules.corrections.has_non_finite_doubles {
-                CastRules::Ksql
-            } else {
-                self.rules.decoding
-            },
-            case_insensitive_fields: table.ignores_field_case(),
-            lossless_json: true,
-            expanded_years: self.rules.corrections.reads_lossless_json,
-            exact_numbers: self.rules.reads_exact_numbers,
-            drops_null_keys: false,
-            tombstones: TombstonePolicy::Delete,
-            min_event_time_ms: None,
-            null_on_error: table.ignore_parse_errors,
-            lenient_columns: table.lenient_columns(),
-            start: StartPosition::Earliest,
-            timestamps: table.timestamps,
-            bounded: true,
-            uses_log_append_time: false,
-        }
+        table.record_source(self.rules, |index| is_used[index])
     }
 
     /// Whether a row satisfies the predicate.
@@ -415,5 +368,59 @@ fn swap_operands(op: Comparison) -> Comparison {
         Comparison::Gt => Comparison::Lt,
         Comparison::GtEq => Comparison::LtEq,
         same => same,
+    }
+}
+
+impl Definition {
+    /// Its topic as a source of its columns and of `ROWTIME`, for a reader that is no graph.
+    pub(super) fn record_source(&self, rules: DialectRules, is_used: impl Fn(usize) -> bool) -> Source {
+        let columns = self.columns.iter().enumerate().map(|(index, column)| match column.origin {
+            ColumnOrigin::Value(_) if !is_used(index) => {
+                Column { name: column.name.clone(), data_type: Type::BigInt, origin: ColumnOrigin::RowOffset }
+            }
+            _ => {
+                Column { name: column.name.clone(), data_type: column.data_type.clone(), origin: column.origin.clone() }
+            }
+        });
+        let row_time = Column { name: "ROWTIME".to_owned(), data_type: Type::BigInt, origin: ColumnOrigin::RowTime };
+        Source {
+            name: self.name.clone(),
+            topic: self.topic.clone(),
+            key_format: if self.key_format == Format::None { Format::Json } else { self.key_format },
+            key_window: self.key_window,
+            value_format: self.value_format,
+            unwrapped: self.unwrapped,
+            schemas: self.schemas.clone(),
+            columns: columns.chain([row_time]).collect(),
+            event_time: None,
+            out_of_orderness_ms: 0,
+            idle_timeout_ms: None,
+            max_future_ms: None,
+            upstream_watermark: false,
+            watermark_from_writer: false,
+            writer: None,
+            unordered_history: false,
+            idle_keeps_empty_windows: false,
+            final_results_only: false,
+            // A pipeline writes NaN and infinity as strings, which version 1 cannot read back.
+            casts: if self.materialized && !rules.corrections.has_non_finite_doubles {
+                CastRules::Ksql
+            } else {
+                rules.decoding
+            },
+            case_insensitive_fields: self.ignores_field_case(),
+            lossless_json: true,
+            expanded_years: rules.corrections.reads_lossless_json,
+            exact_numbers: rules.reads_exact_numbers,
+            drops_null_keys: false,
+            tombstones: TombstonePolicy::Delete,
+            min_event_time_ms: None,
+            null_on_error: self.ignore_parse_errors,
+            lenient_columns: self.lenient_columns(),
+            start: StartPosition::Earliest,
+            timestamps: self.timestamps,
+            bounded: true,
+            uses_log_append_time: false,
+        }
     }
 }

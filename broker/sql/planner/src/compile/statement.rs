@@ -116,7 +116,10 @@ fn compile_kind(
         StatementKind::Define(statement) => {
             let (already_exists, replaces) =
                 existing(&statement.name, statement.if_not_exists, statement.or_replace, catalog)?;
-            let (mut definition, define_notices) = define(statement, session, context)?;
+            let (mut definition, define_notices) = match &statement.input {
+                Some(input) => (super::sink_input::define(statement, input, catalog, session)?, Vec::new()),
+                None => define(statement, session, context)?,
+            };
             if let Some((alias, user)) = catalog.aliases.find(&statement.name) {
                 definition.name.clone_from(alias);
                 definition.qualify(user);

@@ -62,10 +62,12 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
     let view_columns = if has_view_columns { insert::columns(cursor)? } else { Vec::new() };
     let (columns, primary_key, watermark) =
         if cursor.consume_token(&Token::LParen) { columns(cursor)? } else { Columns::default() };
+    let has_input = keyword == "TABLE" && cursor.consume(&["FROM"]);
+    let input = has_input.then(|| cursor.expect_relation_name("the name of a topic, table or view")).transpose()?;
     let connection = cursor.consume(&["USING", "CONNECTION"]).then(|| connection_name(cursor)).transpose()?;
     let settings = if cursor.consume(&["WITH"]) { settings(cursor)? } else { Vec::new() };
     if cursor.consume(&["AS"]) {
-        if connection.is_some() {
+        if connection.is_some() || has_input {
             return Err(connector_with_query(&name));
         }
         if let Some(column) = columns.first() {
@@ -112,6 +114,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
         columns,
         primary_key,
         watermark,
+        input,
         connection,
         settings,
         owns_topic: false,

@@ -58,6 +58,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>, name: Identifier, if_not_exists: bo
     let settings = [("kafka_topic", name.text.as_str()), ("dialect", "postgresql"), ("key_format", key_format)]
         .map(|(name, value)| Setting { name: name.to_owned(), value: value.to_owned(), at, value_location: at });
     Ok(Define {
+        input: None,
         name,
         kind,
         if_not_exists,

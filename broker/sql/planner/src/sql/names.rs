@@ -42,6 +42,7 @@ impl StatementKind {
             | StatementKind::Refresh(name)
             | StatementKind::ShowCreate { name, is_stream: true } => collector.names.push(name),
             StatementKind::AssertRow(assert) => collector.names.push(&assert.source),
+            StatementKind::Define(define) => collector.names.extend(&define.input),
             StatementKind::Explain(statement) => return statement.kind.collect(collector),
             _ => {}
         }

@@ -365,6 +365,8 @@ pub struct Define {
     pub primary_key: Vec<Identifier>,
     /// `WATERMARK FOR column AS expression`.
     pub watermark: Option<(Identifier, Expr)>,
+    /// `FROM name`: what a sink reads instead of a topic of its own.
+    pub input: Option<Identifier>,
     /// `USING CONNECTION name`.
     pub connection: Option<Identifier>,
     /// `WITH (...)`.

@@ -88,8 +88,10 @@ pub(crate) async fn drop_table<F: Future<Output = Result<(), ScriptError>>>(
     let Ok(connector) = require(&pipelines.server.image(), name) else { return removal(false).await };
     let is_inherited = connectors::is_inherited(&pipelines.server, &connector);
     let undelivered = undelivered_rows(pipelines, &connector).await;
-    removal(undelivered.is_some() && !may_discard).await?;
+    let has_own_topic = super::has_own_topic(&pipelines.server.image(), &connector);
+    removal(undelivered.is_some() && has_own_topic && !may_discard).await?;
     let undelivered = undelivered.map(|rows| match may_discard {
+        _ if !has_own_topic => format!("{rows} stay in its input"),
         true => format!("{rows} are discarded"),
         false => {
             format!("{rows} stay in topic {name}. Delete it and {name}-rejected to discard them, and to free the name")

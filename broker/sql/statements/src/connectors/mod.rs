@@ -11,7 +11,7 @@ pub(super) mod writers;
 use std::sync::Arc;
 
 use leat_metadata::{Connector, ErrorKind, Image};
-use leat_planner::compile::Action;
+use leat_planner::compile::{Action, Definition};
 use leat_planner::sql::{ConnectorStatement, ObjectKind};
 use leat_sql_catalog::CatalogError;
 use leat_sql_runtime::{Catalog, Pipelines};
@@ -69,10 +69,10 @@ pub(super) fn check(pipelines: &Pipelines, catalog: &Catalog, action: &Action) -
     | Action::DefineView { definition, replaces: true, .. }
     | Action::Create { definition, replaces: true, .. } = action
         && let Some(old) = catalog.find(&definition.name).ok().and_then(|entry| entry.definition())
-        && (old.connector != definition.connector || (old.connector.is_some() && old.name != definition.name))
+        && (identity(old) != identity(definition) || (old.connector.is_some() && old.name != definition.name))
     {
         let name = &old.name;
-        return Err(conflict(format!("{name} cannot get another connector, connection or name: drop it first")));
+        return Err(conflict(format!("{name} cannot get another connector, connection, input or name: drop it first")));
     }
     if let Action::Terminate(Some(name)) | Action::Drop { name, kind: ObjectKind::Pipeline | ObjectKind::View, .. } =
         action
@@ -87,6 +87,17 @@ pub(super) fn check(pipelines: &Pipelines, catalog: &Catalog, action: &Action) -
         Some(source) => Err(conflict(format!("only its connector writes topic {}: use another topic", source.name))),
         None => Ok(()),
     }
+}
+
+/// What a connector's position depends on.
+fn identity(table: &Definition) -> Option<impl PartialEq> {
+    let connector = table.connector.as_ref()?;
+    Some((connector.kind, &connector.connection, table.sink_input().map(|input| &input.source.topic)))
+}
+
+/// False for a sink with `FROM`.
+fn has_own_topic(image: &Image, connector: &Connector) -> bool {
+    image.topic_by_id(connector.topic_id()).is_some_and(|topic| topic.name == connector.name)
 }
 
 /// The connector whose topic a statement writes.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use leat_connector_api::{Column, Context, Dialer, Driver, Error, Reporter, Role, Table};
 use leat_metadata::record::StatementStored;
-use leat_metadata::{Connector, ConnectorState, ErrorKind, SQL_REVISION_LEVEL, SealedOptions};
-use leat_planner::compile::{self, Action, Definition, TABLE_OPTIONS};
+use leat_metadata::{Connector, ConnectorState, ErrorKind, Image, SQL_REVISION_LEVEL, SealedOptions};
+use leat_planner::compile::{self, Action, Definition, SinkInput, TABLE_OPTIONS};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Define, Setting, Statement, StatementKind};
 use leat_protocol::Uuid;
@@ -38,6 +38,9 @@ pub(crate) async fn create(
     let (server, image, name) = (&pipelines.server, pipelines.server.image(), &declared.name);
     let driver = driver_of(pipelines, &declared)?;
     let connection = define.connection.as_ref().map(|it| connection::require(&image, &it.text)).transpose()?;
+    if let Some(input) = declared.sink_input() {
+        check_input(pipelines, &image, input)?;
+    }
     let mut connector = if replaces {
         Arc::unwrap_or_clone(require(&image, name)?)
     } else {
@@ -59,7 +62,27 @@ pub(crate) async fn create(
     control::report_start(pipelines, name, warnings, out).await?;
     let verb = if driver.descriptor().is_source() { "writes" } else { "reads" };
     let outcome = if replaces { "replaced" } else { "created" };
-    out.send_created(format!("Table {name} is {outcome}. Its connector {verb} topic {name}."), definition.dialect).await
+    let topic = definition.sink_input().map_or(name, |input| &input.source.topic);
+    out.send_created(format!("Table {name} is {outcome}. Its connector {verb} topic {topic}."), definition.dialect)
+        .await
+}
+
+fn check_input(pipelines: &Pipelines, image: &Arc<Image>, input: &SinkInput) -> Result<(), Failure> {
+    if image.level() < SQL_REVISION_LEVEL {
+        return Err(conflict(format!(
+            "a sink with FROM needs feature level {SQL_REVISION_LEVEL}: upgrade all brokers"
+        )));
+    }
+    let (catalog, topic) = (pipelines.catalog(image), crate::topics::require(image, &input.source.topic)?);
+    let passes_upserts = |it: &&CatalogEntry| it.plan.iter().filter_map(|it| it.graph()).any(|it| it.passes_upserts());
+    if catalog.writers(topic.id).any(|it| passes_upserts(&it)) {
+        return Err(conflict(format!(
+            "{} has a record for each change of its source, so a sink would repeat rows, and delete those that it has \
+             never written: use a materialized view, or INSERT INTO a sink with columns",
+            input.source.name
+        )));
+    }
+    Ok(())
 }
 
 /// The connector keeps its topic and its position.
@@ -156,8 +179,10 @@ pub(super) async fn alter(
     let own = define.settings.iter().filter(|setting| define.driver_options().all(|it| it.name != setting.name));
     let own = own.map(|it| (it.name.as_str(), it.value.as_str()));
     let (text, owner) = (sql::with_options(&old.text, own.chain(redacted(&connector.options)))?, authorizer.owner());
-    let record =
-        StoredStatement { text: &text, owner: owner.as_ref(), ..StoredStatement::of(server, old) }.record(name);
+    // The input of a sink may have other columns by now.
+    let resolution = if definition.sink_input().is_some() { &old.resolution[..] } else { &[] };
+    let stored = StoredStatement { text: &text, owner: owner.as_ref(), resolution, ..StoredStatement::of(server, old) };
+    let record = stored.record(name);
     // Such options are the remedy for a source that has halted.
     let continues = connector.state() == ConnectorState::Failed
         && !connectors::is_inherited(server, &connector)
@@ -242,6 +267,9 @@ fn with_columns_of(
     if declared.columns.is_empty() && table.columns.is_empty() {
         let message = format!("{} has no columns: list them in parentheses after the name", table.name);
         return Err(Failure::new(ErrorKind::Invalid, message));
+    }
+    if declared.sink_input().is_some() {
+        return Ok((stored.text.to_owned(), declared.clone()));
     }
     let columns = Vec::from_iter(table.columns.iter().map(|it| (it.name.clone(), it.data_type.clone())));
     let (declared_columns, declared_key) = declared.physical_columns();

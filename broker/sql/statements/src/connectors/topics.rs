@@ -55,9 +55,12 @@ pub(super) async fn create_and_store(
     let rejected = new_topic(&rejected, 1, replicas, &[size, ("cleanup.policy", "delete")]);
     let rejected = NewTopic { role: TopicRole::SideOutput, ..rejected };
     topics::transact(server, caller, |transaction| {
-        for (request, id) in [(&rows, &mut connector.topic_id), (&rejected, &mut connector.rejected_topic_id)] {
-            *id = topics::create(transaction, request)?.as_bytes().to_vec();
-        }
+        let topic_id = match table.sink_input() {
+            Some(input) => topics::require(transaction.image(), &input.source.topic)?.id,
+            None => topics::create(transaction, &rows)?,
+        };
+        connector.topic_id = topic_id.as_bytes().to_vec();
+        connector.rejected_topic_id = topics::create(transaction, &rejected)?.as_bytes().to_vec();
         let record = StatementStored { connector: Some(Box::new(connector.clone())), ..record.clone() };
         stored::add_all(pipelines, transaction, vec![stored::to_record(record)])
     })

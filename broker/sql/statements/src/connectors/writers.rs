@@ -11,7 +11,7 @@ use leat_planner::optimize;
 use leat_sql_runtime::boundary::{self, NoBoundary};
 use leat_sql_runtime::{CatalogEntry, Pipelines};
 
-use super::conflict;
+use super::{conflict, has_own_topic};
 use crate::stored::{StoredStatement, commit_all, to_record};
 use crate::topic_rows::{self, Row};
 use crate::{Failure, cleanup, progress, read_your_writes, restart, topics};
@@ -105,7 +105,7 @@ async fn catch_up(pipelines: &Pipelines, entry: &CatalogEntry, needs_history: bo
 }
 
 fn keyed_topic<'a>(pipelines: &Pipelines, image: &'a std::sync::Arc<Image>, sink: &str) -> Option<&'a Topic> {
-    let connector = image.connector(sink).filter(|it| !super::is_source(pipelines, it))?;
+    let connector = image.connector(sink).filter(|it| !super::is_source(pipelines, it) && has_own_topic(image, it))?;
     let catalog = pipelines.catalog(image);
     catalog.find(sink).ok()?.definition().filter(|it| !it.physical_columns().1.is_empty())?;
     image.topic_by_id(connector.topic_id()).map(|topic| &**topic)
@@ -133,7 +133,8 @@ pub(crate) async fn correct_older(pipelines: &Pipelines) {
         }
         checked = Image::clone(&image);
         let writes_sink = |it: &Statement| {
-            it.topics.as_ref().is_some_and(|topics| image.live_connectors().any(|it| it.topic_id() == topics.output))
+            let mut sinks = image.live_connectors().filter(|it| has_own_topic(&image, it));
+            it.topics.as_ref().is_some_and(|topics| sinks.any(|it| it.topic_id() == topics.output))
         };
         for statement in
             image.statements().filter(|it| writes_sink(it) && it.previous_generations.len() < GENERATIONS_MAX)

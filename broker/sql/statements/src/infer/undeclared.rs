@@ -101,7 +101,7 @@ impl UndeclaredTopics {
             Action::Create { already_exists: false, .. }
                 | Action::DefineView { already_exists: false, .. }
                 | Action::Insert { .. }
-        );
+        ) || matches!(action, Action::Define { definition, already_exists: false, .. } if definition.sink_input().is_some());
         if !is_stored || self.0.is_empty() {
             return Ok(Vec::new());
         }

@@ -38,6 +38,9 @@ impl Usage {
         let text = statement.text.to_lowercase();
         match statement.kind {
             StatementKind::Describe { .. } | StatementKind::ShowCreate { .. } => Usage::Description,
+            StatementKind::Define(ref define) if define.input.is_some() => {
+                Usage::Declaration { text, has_wildcard: true }
+            }
             // The target of an `INSERT` has no room for further fields.
             StatementKind::Define(_) | StatementKind::InsertSelect { .. } => {
                 Usage::Declaration { text, has_wildcard: false }

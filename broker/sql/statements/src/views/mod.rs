@@ -70,6 +70,9 @@ pub(super) async fn materialize_for(
         _ => None,
     };
     let topics = match action {
+        Action::Define { definition, already_exists: false, .. } if let Some(input) = definition.sink_input() => {
+            vec![input.source.topic.as_str()]
+        }
         Action::Define { definition, already_exists: false, .. }
             if definition.name != definition.topic
                 && is_reserved_for_view(&pipelines.server.config(), &image, &definition.topic) =>

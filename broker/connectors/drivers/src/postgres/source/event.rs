@@ -9,7 +9,7 @@ use leat_json::write_string;
 use super::json::Converter;
 use super::pgoutput::{Field, Transaction};
 
-/// A larger update of a table without a key becomes two events, each of which fits if its row does.
+/// A larger update lacks its old row, or becomes two events if the table has no key. Each then fits if its row does.
 const UPDATE_BYTES_MAX: usize = 512 << 10;
 /// What each table keeps allocated between events.
 const BUFFER_BYTES_MAX: usize = 16 << 10;
@@ -236,14 +236,15 @@ impl<'a> EventWriter<'a> {
             }
             row
         });
+        let before = old.and_then(|old| encoder.row(old, &mut buffers.old.row).0);
+        let has_room = before.zip(after).is_some_and(|(old, new)| old.len() + new.len() <= UPDATE_BYTES_MAX);
         if old_key.is_some() && old_key == new_key {
             if after.is_some() {
-                envelope.write(b'u', new_key, [None, after], output);
+                envelope.write(b'u', new_key, [before.filter(|_| has_room), after], output);
             }
             return;
         }
-        let before = old.and_then(|old| encoder.row(old, &mut buffers.old.row).0);
-        if new_key.is_none() && before.zip(after).is_some_and(|(old, new)| old.len() + new.len() <= UPDATE_BYTES_MAX) {
+        if new_key.is_none() && has_room {
             return envelope.write(b'u', None, [before, after], output);
         }
         if before.is_some() {

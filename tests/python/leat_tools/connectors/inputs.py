@@ -1,0 +1,104 @@
+"""A sink with FROM reads an existing topic, table or view, without a copy."""
+
+import json
+from pathlib import Path
+
+from ..wait import wait_until
+from .postgres_source import Source
+from .rig import Rig
+
+
+def sink_from(name: str, source: str, modifier: str = "") -> str:
+    options = f"'connector'='jdbc', 'table-name'='{name}', 'auto-create'='true'"
+    return f"CREATE {modifier} TABLE {name} FROM {source} USING CONNECTION pg WITH ({options});"
+
+
+def topics(rig: Rig) -> set[str]:
+    return {row[0] for row in rig.leat.sql("SHOW TOPICS")}
+
+
+def test_smoke_the_manual_copies_a_view_without_a_second_topic(rig: Rig) -> None:
+    db, leat = rig.db, rig.leat
+    db.execute("CREATE TABLE orders (id int PRIMARY KEY, item text); ALTER TABLE orders REPLICA IDENTITY FULL")
+    db.execute("INSERT INTO orders VALUES (1, 'tea'), (2, 'tea'), (3, 'jam')")
+    leat.sql(f"CREATE CONNECTION shop WITH ({db.options()})")
+    leat.sql("CREATE TABLE orders USING CONNECTION shop WITH ('connector'='postgres-cdc', 'table-name'='orders')")
+    page = (Path(__file__).parents[4] / "docs/connectors/README.md").read_text()
+    leat.sql(page.split("## A sink of a topic")[1].split("```sql")[1].split("```")[0])
+    db.wait_rows("TABLE items ORDER BY 1", [("jam", 1), ("tea", 2)])
+    leat.kill(1)
+    db.execute("UPDATE orders SET item = 'tea'")
+    leat.start(1)
+    db.wait_rows("TABLE items", [("tea", 3)])
+    assert "items_copy" not in topics(rig)
+    assert "sink items_copy reads items" in leat.error("DROP MATERIALIZED VIEW items")
+    for statement in "SELECT * FROM items_copy", "INSERT INTO items_copy VALUES ('a', 1)":
+        assert "has no rows of its own" in leat.error(statement)
+    leat.sql("RESUME items_copy RESYNC; DROP TABLE items_copy DELETE TOPIC")
+    assert "items_copy-rejected" not in topics(rig)
+    assert leat.sql("TABLE items") == [["tea", 3]]
+
+
+def test_streams_of_each_format_are_appended_once(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    formats = ["json", "avro", "protobuf", "json_sr", "delimited"]
+    for name in formats:
+        leat.sql(f"""
+            CREATE STREAM in_{name} ("k" STRING KEY, "n" BIGINT, "s" STRING) WITH (kafka_topic='in_{name}', value_format='{name}', partitions=3);
+            INSERT INTO in_{name} VALUES ('a', 1, 'x');
+            {sink_from(f"out_{name}", f"in_{name}")}""")
+    leat.kill(1)
+    leat.start(1)
+    for name in formats:
+        leat.sql(f"INSERT INTO in_{name} VALUES ('a', 2, 'y')")
+        db.wait_rows(f"TABLE out_{name} ORDER BY 2", [("a", 1, "x"), ("a", 2, "y")])
+
+
+def test_an_undeclared_topic_has_inferred_columns_and_rejects_bad_records(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    leat.sql("CREATE STREAM s (\"n\" BIGINT) WITH (kafka_topic='events', value_format='json', partitions=1); INSERT INTO s VALUES (1); DROP STREAM s")
+    leat.sql(sink_from("o", "events"))
+    leat.sql("""CREATE STREAM raw (v STRING) WITH (kafka_topic='events', value_format='kafka');
+        INSERT INTO raw VALUES ('no JSON'); INSERT INTO raw VALUES ('{"n":2}')""")
+    db.wait_rows("SELECT n FROM o ORDER BY 1", [(1,), (2,)])
+    assert [record["value"] for record in leat.consume("o-rejected")] == ["no JSON"]
+    leat.stop(1)
+    leat.start(1)
+    leat.sql("""INSERT INTO raw VALUES ('{"n":3}')""")
+    db.wait_rows("SELECT n FROM o ORDER BY 1", [(1,), (2,), (3,)])
+
+
+def test_two_sinks_follow_a_source_and_one_its_new_column(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.add("t")
+    leat.sql(sink_from("a", "t") + sink_from("b", "t"))
+    db.execute("DELETE FROM t WHERE id = 1; ALTER TABLE t ADD n int DEFAULT 7")
+    db.wait_rows("TABLE b", [(2, "b")])
+    leat.sql("CREATE OR REPLACE TABLE t USING CONNECTION pg WITH ('connector'='postgres-cdc', 'table-name'='t')")
+    assert "a writes its old columns" in str(leat.notices), leat.notices
+    db.execute("ALTER TABLE a ADD n int")
+    leat.sql("ALTER TABLE b SET ('sink.retry-references'='false');" + sink_from("a", "t", "OR REPLACE") + "RESUME a RESYNC")
+    db.execute("INSERT INTO t VALUES (3, 'c', 8)")
+    db.wait_rows("TABLE a ORDER BY 1", [(2, "b", 7), (3, "c", 8)])
+    db.wait_rows("TABLE b ORDER BY 1", [(2, "b"), (3, "c")])
+
+
+def test_a_view_gets_its_pipeline_and_a_filtered_table_is_refused(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.add("t")
+    leat.sql("CREATE VIEW counts AS SELECT v, COUNT(*) AS n FROM t GROUP BY v;" + sink_from("o", "counts"))
+    db.wait_rows("TABLE o ORDER BY 1", [("a", 1), ("b", 1)])
+    leat.sql("CREATE TABLE f AS SELECT * FROM t WHERE v = 'a'")
+    assert "materialized view" in leat.error(sink_from("p", "f"))
+    assert "INSERT INTO" in leat.error("CREATE TABLE p FROM t WITH ('connector'='http', 'url'='http://127.0.0.1:1/')")
+    assert "only a sink" in leat.error("CREATE TABLE p FROM t USING CONNECTION pg WITH ('connector'='postgres-cdc', 'table-name'='t')")
+
+
+def test_an_update_has_the_old_row(rig: Rig) -> None:
+    source = Source(rig)
+    source.add("t")
+    rig.db.execute("UPDATE t SET v = 'c' WHERE id = 1")
+    wait_until("the update arrives", lambda: len(rig.leat.consume("t")) == 3)
+    value = rig.leat.consume("t")[2]["value"]
+    event = json.loads(value) if isinstance(value, str) else value
+    assert (event["before"], event["after"]) == ({"id": 1, "v": "a"}, {"id": 1, "v": "c"}), event
