@@ -8,8 +8,10 @@ import os
 import subprocess
 from pathlib import Path
 
+from ..releases import RELEASES, release_binary
 from ..wait import wait_until
 from ..workspace import ROOT
+from .own_rows import copied
 from .rabbitmq import Queue
 from .rig import Brokers, Rig
 from .servers import PASSWORD, Database, Postgres
@@ -118,3 +120,31 @@ def test_connectors_continue_from_the_positions_of_each_release(rig: Rig) -> Non
             except Exception as error:
                 error.add_note(f"{archive}\n{own.diagnosis()}")
                 raise
+
+
+def test_a_running_filter_of_0_4_stops_deleting_foreign_rows(rig: Rig) -> None:
+    """`LEAT_TEST_FROM` can name that release's binary, which is otherwise built."""
+    db, leat = rig.db, rig.leat
+    current = leat.binary
+    leat.stop(1)
+    leat.directory, leat.binary = rig.directory / "released", Path(release_binary(os.environ.get("LEAT_TEST_FROM", RELEASES[3])))
+    leat.start(1)
+    copied(rig)
+    leat.sql("INSERT INTO o SELECT * FROM t WHERE v = 'a'")
+    db.execute("INSERT INTO t VALUES (3, 'a')")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "a"), (3, "a")])
+    leat.binary = current
+    leat.restart(1)
+    db.execute("INSERT INTO t VALUES (4, 'a')")
+    db.wait_rows("SELECT count(*) FROM o", [(3,)])
+    leat.command("cluster", "upgrade", "--execute")
+
+    def omits_a_foreign_deletion() -> bool:
+        (last,), records = db.execute("SELECT max(id) FROM t")[0], len(leat.consume("o"))
+        db.execute("UPDATE t SET v = v || 'b' WHERE id = 2; INSERT INTO t SELECT max(id) + 1, 'a' FROM t")
+        db.wait_rows("SELECT max(id) FROM o", [(last + 1,)])
+        return len(leat.consume("o")) == records + 1
+
+    wait_until("the pipeline has its next generation", omits_a_foreign_deletion)
+    db.execute("INSERT INTO o VALUES (2, 'mine'); DELETE FROM t WHERE id = 2; UPDATE t SET v = 'b' WHERE id = 1; DELETE FROM t WHERE id > 3")
+    db.wait_rows("TABLE o ORDER BY 1", [(2, "mine"), (3, "a")])
