@@ -298,7 +298,9 @@ impl Executor<'_> {
         is_altered: bool,
     ) -> Result<(), ScriptError> {
         let server = &self.pipelines.server;
-        if let Action::Define { definition, already_exists: false, .. } = &plan.compiled.action {
+        if let Action::Define { definition, already_exists: false, .. } = &plan.compiled.action
+            && definition.sink_input().is_none()
+        {
             let readers = reader_schemas::of_declaration(server, self.out.caller(), catalog, definition, is_altered);
             plan.settings.extend(boxed(readers).await);
             return Ok(());

@@ -226,8 +226,8 @@ async fn followers(
         (Vec::new(), Vec::from_iter(old_definition.zip(new_definition).and_then(format_warning)));
     for (reader, recompiled) in affected(&before, &after, old) {
         let definitions = reader.definition().zip(recompiled.definition());
-        if let Some((old, new)) = definitions.and_then(|it| it.0.sink_input().zip(it.1.sink_input())) {
-            if (&old.source.topic, old.source.value_format) != (&new.source.topic, new.source.value_format) {
+        if let Some(sinks) = definitions.filter(|it| it.0.sink_input().is_some()) {
+            if !super::connectors::input::can_read(sinks) {
                 return Err(would_change(reader, name));
             }
             notices.push(keeps_old_columns(&reader.statement.name, &conflict(format!("it is a sink of {name}"))));
@@ -286,7 +286,7 @@ async fn followers(
     Ok((after, graphs, notices))
 }
 
-fn is_positional(format: Format) -> bool {
+pub(super) fn is_positional(format: Format) -> bool {
     format != Format::Json && !format.is_framed()
 }
 

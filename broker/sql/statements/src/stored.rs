@@ -166,7 +166,8 @@ fn set_limits(server: &Server, image: &Image, record: &mut StatementStored) -> R
         defers_sessions: awaits_upstream,
         ..Limits::new(buffer_bytes, record_bytes)
     };
-    if awaits_upstream && graph.sink().is_some_and(|sink| image.connector(&sink.output.topic).is_some()) {
+    let written = graph.sink().and_then(|sink| image.topic(&sink.output.topic));
+    if awaits_upstream && written.is_some_and(|topic| image.live_connectors().any(|it| it.topic_id() == topic.id)) {
         graph.limits = graph.limits_for_connector();
     }
     record.plan = optimize::encode(&graph)?.into();

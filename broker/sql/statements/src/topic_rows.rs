@@ -7,9 +7,11 @@ use bytes::Bytes;
 use leat_formats::BATCH_BYTES_MAX;
 use leat_metadata::{Topic, pipeline_of_producer};
 use leat_node::server::Server;
+use leat_operators::stage::StageError;
 use leat_planner::compile::NewRecord;
 use leat_protocol::records::{self, BatchHeader, Builder};
 use leat_sql_runtime::{Pipelines, records_from, tables};
+use leat_state::{Group, Store};
 use leat_storage::GroupId;
 
 use super::fenced_writer::FencedWriter;
@@ -75,6 +77,34 @@ pub(super) async fn find(
         }
     }
     Ok(None)
+}
+
+/// Whether some key has records in two partitions, as after a rescaling.
+pub(super) async fn has_moved_key(pipelines: &Pipelines, topic: &Topic) -> Result<bool, Failure> {
+    let (server, mut seen, mut value) = (&pipelines.server, Store::new(pipelines.backend.clone()), Vec::new());
+    let mut has_moved = |key: &[u8], partition: [u8; 4]| -> Result<bool, StageError> {
+        let group = Group { table: 0, key };
+        if seen.get(group, &[], &mut value)? {
+            return Ok(value != partition);
+        }
+        if seen.needs_maintenance() {
+            seen.maintain()?;
+        }
+        Ok(seen.put(group, &[], &partition).map(|()| false)?)
+    };
+    for group in partitions(topic).filter(|_| topic.partition_count() > 1) {
+        let (end_offset, mut offset) = (tables::catch_up(server, group).await?.0, 0);
+        while offset < end_offset {
+            let mut keys = Vec::new();
+            offset = read(server, group, offset, |row| keys.extend(row.key)).await?.unwrap_or(end_offset);
+            for key in keys {
+                if has_moved(&key, group.partition.to_be_bytes())? {
+                    return Ok(true);
+                }
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Deletes each key whose latest record is a tombstone or was written by an own pipeline, if `select`

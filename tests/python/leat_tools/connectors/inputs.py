@@ -102,3 +102,64 @@ def test_an_update_has_the_old_row(rig: Rig) -> None:
     value = rig.leat.consume("t")[2]["value"]
     event = json.loads(value) if isinstance(value, str) else value
     assert (event["before"], event["after"]) == ({"id": 1, "v": "a"}, {"id": 1, "v": "c"}), event
+
+
+def test_an_update_lacks_an_old_row_that_was_not_logged(rig: Rig) -> None:
+    source, db = Source(rig), rig.db
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, v text) PARTITION BY RANGE (id); ALTER TABLE t REPLICA IDENTITY FULL")
+    source.read("t")
+    db.execute("CREATE TABLE p PARTITION OF t DEFAULT; INSERT INTO t VALUES (1, 'a')")
+    source.agree("t")
+    db.execute("UPDATE t SET v = 'b'")
+    source.agree("t")
+    assert "null" in str(rig.leat.consume("t")[-1]["value"]).replace("None", "null").split("after")[0]
+
+
+def test_inputs_whose_records_are_not_their_rows_are_refused(rig: Rig) -> None:
+    leat = Source(rig).leat
+    query = "AS SELECT k, COUNT(*) AS n FROM s GROUP BY k"
+    leat.sql(f"""
+        CREATE STREAM s (k INT) WITH (kafka_topic='s', value_format='json', partitions=1, dialect='standard');
+        INSERT INTO s VALUES {", ".join(f"({k})" for k in range(20))};
+        CREATE TABLE counts WITH (partitions=1) {query}""")
+    leat.wait_rows("SELECT COUNT(*) FROM counts", [[20]])
+    leat.sql(f"CREATE OR REPLACE TABLE counts WITH (partitions=4) {query}")
+    assert "several partitions" in leat.error(sink_from("o", "counts"))
+    leat.sql("TERMINATE counts")
+    assert "has ended" in leat.error(sink_from("o", "counts"))
+    leat.sql("CREATE STREAM raw (k INT) WITH (kafka_topic='v', value_format='json', partitions=1); INSERT INTO raw VALUES (1); DROP STREAM raw")
+    leat.sql("CREATE VIEW v AS SELECT k FROM s")
+    assert "cannot get its pipeline" in leat.error(sink_from("o", "v"))
+
+
+def test_a_sink_reads_only_the_record_type_of_its_input(rig: Rig) -> None:
+    leat = Source(rig).leat
+    leat.command("topic", "create", "ledger", "--partitions", "1")
+    for name, amount in ("Credit", 1), ("Debit", 2), ("Credit", 3):
+        schema = {"type": "record", "name": name, "namespace": "bank", "fields": [{"name": "amount", "type": "int"}]}
+        leat.command("schema", "register", f"ledger-bank.{name}", "-", text=json.dumps(schema))
+        leat.command("produce", "ledger", "--subject", f"ledger-bank.{name}", text=json.dumps({"amount": amount}))
+    leat.sql("CREATE STREAM credits WITH (kafka_topic='ledger', value_format='AVRO', value_schema_full_name='bank.Credit')")
+    leat.sql(sink_from("o", "credits"))
+    rig.db.wait_rows("TABLE o ORDER BY 1", [(1,), (3,)])
+
+
+def test_positional_columns_can_be_computed_but_not_reordered(rig: Rig) -> None:
+    leat, options = Source(rig).leat, "WITH ('connector'='kafka', 'topic'='s', 'format'='csv')"
+    leat.sql(f"CREATE TABLE s (a INT, twice AS 2 * a, b INT) {options}; INSERT INTO s VALUES (1, 2); {sink_from('o', 's')}")
+    rig.db.wait_rows("TABLE o", [(1, 2)])
+    assert "drop o first" in leat.error(f"CREATE OR REPLACE TABLE s (b INT, a INT) {options}")
+
+
+def test_a_later_filter_and_a_dropped_column_harm_no_row(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.add("t")
+    db.execute("CREATE TABLE o (LIKE t INCLUDING INDEXES); INSERT INTO o VALUES (2, 'mine')")
+    leat.sql(f"CREATE TABLE k (id int PRIMARY KEY, v text); {sink_from('o', 'k')} INSERT INTO k SELECT * FROM t WHERE v = 'a'")
+    db.execute("INSERT INTO t VALUES (3, 'a')")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "a"), (2, "mine"), (3, "a")])
+    source.add("u")
+    leat.sql(sink_from("p", "u"))
+    db.execute("ALTER TABLE u DROP v; UPDATE u SET id = id")
+    source.fails("u", "p")
+    db.wait_rows("TABLE p ORDER BY 1", [(1, "a"), (2, "b")])

@@ -234,8 +234,9 @@ impl SourceOutput for Output<'_, '_> {
 
     fn reader_of(&self, table: usize, column: &str) -> Option<String> {
         let (catalog, topic) = (self.task.pipelines.catalog(&self.task.server.image()), &self.targets[table].topic);
-        let reader = catalog.pipelines().find(|entry| {
-            let mut sources = entry.plan.iter().flat_map(|plan| plan.sources());
+        let reader = catalog.visible().find(|entry| {
+            let input = entry.definition().and_then(|it| it.sink_input()).map(|it| &it.source);
+            let mut sources = entry.plan.iter().flat_map(|plan| plan.sources()).chain(input);
             sources.any(|source| source.topic == *topic.name && source.columns.iter().any(|it| it.name == column))
         });
         reader.map(|entry| entry.statement.name.clone())

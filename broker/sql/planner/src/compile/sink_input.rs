@@ -53,7 +53,7 @@ pub(super) fn define(
         let origin = key.iter().position(|it| it == index).map_or(ColumnOrigin::Value(position), ColumnOrigin::Key);
         sink.columns.push(DefinitionColumn { origin, coercions: Vec::new(), ..input.columns[*index].clone() });
     }
-    let source = input.record_source(session.declared_rules(input.dialect), |_| true);
+    let source = input.record_source(session.declared_rules(input.dialect), |index| columns.contains(&index));
     if let Some(connector) = &mut sink.connector {
         connector.input = Some(Box::new(SinkInput { source, columns, checks: input.row_checks() }));
     }

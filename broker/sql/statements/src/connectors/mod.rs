@@ -2,6 +2,7 @@
 
 mod connection;
 mod control;
+pub(crate) mod input;
 mod notices;
 mod options;
 mod table;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use leat_connector_api::{Column, Context, Dialer, Driver, Error, Reporter, Role, Table};
 use leat_metadata::record::StatementStored;
-use leat_metadata::{Connector, ConnectorState, ErrorKind, Image, SQL_REVISION_LEVEL, SealedOptions};
-use leat_planner::compile::{self, Action, Definition, SinkInput, TABLE_OPTIONS};
+use leat_metadata::{Connector, ConnectorState, ErrorKind, SQL_REVISION_LEVEL, SealedOptions};
+use leat_planner::compile::{self, Action, Definition, TABLE_OPTIONS};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Define, Setting, Statement, StatementKind};
 use leat_protocol::Uuid;
@@ -38,8 +38,8 @@ pub(crate) async fn create(
     let (server, image, name) = (&pipelines.server, pipelines.server.image(), &declared.name);
     let driver = driver_of(pipelines, &declared)?;
     let connection = define.connection.as_ref().map(|it| connection::require(&image, &it.text)).transpose()?;
-    if let Some(input) = declared.sink_input() {
-        check_input(pipelines, &image, input)?;
+    if !replaces {
+        boxed(super::input::check(pipelines, &declared)).await?;
     }
     let mut connector = if replaces {
         Arc::unwrap_or_clone(require(&image, name)?)
@@ -65,24 +65,6 @@ pub(crate) async fn create(
     let topic = definition.sink_input().map_or(name, |input| &input.source.topic);
     out.send_created(format!("Table {name} is {outcome}. Its connector {verb} topic {topic}."), definition.dialect)
         .await
-}
-
-fn check_input(pipelines: &Pipelines, image: &Arc<Image>, input: &SinkInput) -> Result<(), Failure> {
-    if image.level() < SQL_REVISION_LEVEL {
-        return Err(conflict(format!(
-            "a sink with FROM needs feature level {SQL_REVISION_LEVEL}: upgrade all brokers"
-        )));
-    }
-    let (catalog, topic) = (pipelines.catalog(image), crate::topics::require(image, &input.source.topic)?);
-    let passes_upserts = |it: &&CatalogEntry| it.plan.iter().filter_map(|it| it.graph()).any(|it| it.passes_upserts());
-    if catalog.writers(topic.id).any(|it| passes_upserts(&it)) {
-        return Err(conflict(format!(
-            "{} has a record for each change of its source, so a sink would repeat rows, and delete those that it has \
-             never written: use a materialized view, or INSERT INTO a sink with columns",
-            input.source.name
-        )));
-    }
-    Ok(())
 }
 
 /// The connector keeps its topic and its position.

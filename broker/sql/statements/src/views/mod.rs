@@ -117,6 +117,9 @@ fn scanned_views<'a>(catalog: &Catalog, action: &'a Action) -> Vec<&'a str> {
     let sources: Vec<&Source> = match action {
         Action::Create { plan, already_exists: false, .. } | Action::Insert { plan, .. } => plan.sources().collect(),
         Action::Query(query) => query.graph.sources().collect(),
+        Action::Define { definition, already_exists: false, .. } => {
+            Vec::from_iter(definition.sink_input().map(|input| &input.source))
+        }
         _ => Vec::new(),
     };
     let views =

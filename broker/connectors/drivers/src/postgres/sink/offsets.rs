@@ -203,7 +203,8 @@ impl Offsets {
     pub(super) async fn rewind_others(&self, client: &mut Client, target_oid: u32) -> Result<Vec<String>> {
         let name = &self.name;
         let sql = format!(
-            "UPDATE {name} SET positions = '[]' WHERE target::oid = $1 AND id NOT IN ($2, $3) RETURNING connector"
+            "UPDATE {name} SET positions = '[]', writer_id = 0 WHERE target::oid = $1 AND id NOT IN ($2, $3) \
+             RETURNING connector"
         );
         let rows = client.query(&sql, &[&target_oid.to_string(), &self.id, &self.lead_id]).await?;
         Ok(Vec::from_iter(BTreeSet::from_iter(rows.iter().map(|row| row.text(0).to_owned()))))

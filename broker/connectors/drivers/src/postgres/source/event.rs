@@ -218,7 +218,7 @@ impl<'a> EventWriter<'a> {
         }
     }
 
-    /// Replaces the row `old` by `new`.
+    /// Replaces the row `old` by `new`. They are the same slice if only the key of the old row is known.
     pub(super) fn write(
         &mut self,
         old: Option<&[Field<'_>]>,
@@ -240,7 +240,8 @@ impl<'a> EventWriter<'a> {
         let has_room = before.zip(after).is_some_and(|(old, new)| old.len() + new.len() <= UPDATE_BYTES_MAX);
         if old_key.is_some() && old_key == new_key {
             if after.is_some() {
-                envelope.write(b'u', new_key, [before.filter(|_| has_room), after], output);
+                let is_known = old.zip(new).is_some_and(|(old, new)| !std::ptr::eq(old, new));
+                envelope.write(b'u', new_key, [before.filter(|_| has_room && is_known), after], output);
             }
             return;
         }

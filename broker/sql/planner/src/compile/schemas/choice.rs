@@ -64,6 +64,9 @@ pub fn source_readers(action: &Action, catalog: &Catalog, registry: &dyn Subject
         Action::Explain(compiled) => return source_readers(&compiled.action, catalog, registry),
         Action::AssertRow(assertion) => return source_readers(&assertion.query, catalog, registry),
         Action::Pull(pull) => vec![(&pull.table.name, &pull.table.topic)],
+        Action::Define { definition, .. } => {
+            Vec::from_iter(definition.sink_input().map(|it| (&it.source.name, &it.source.topic)))
+        }
         Action::Query(query) => query.graph.sources().map(|it| (&it.name, &it.topic)).collect(),
         Action::Create { plan, .. } | Action::Insert { plan, .. } => {
             plan.sources().map(|it| (&it.name, &it.topic)).collect()

@@ -84,7 +84,10 @@ impl Session {
             self.resolve(catalog.get(&source.name), formats, &mut source.schemas);
         };
         match action {
-            Action::Define { definition, .. } => self.store_readers(definition),
+            Action::Define { definition, .. } => match definition.connector.as_mut().and_then(|it| it.input.as_mut()) {
+                Some(input) => to_source(&mut input.source),
+                None => self.store_readers(definition),
+            },
             Action::Create { plan, .. } | Action::Insert { plan, .. } => {
                 plan.sources_mut().into_iter().for_each(to_source)
             }

@@ -1,0 +1,47 @@
+//! Which topics a sink can read with `FROM`. It keeps no rows, so their records must simply be its changes.
+
+use leat_metadata::SQL_REVISION_LEVEL;
+use leat_plan::Source;
+use leat_planner::compile::{Definition, SourceKind};
+use leat_sql_runtime::{CatalogEntry, Pipelines};
+
+use super::conflict;
+use crate::{Failure, readers, topic_rows, topics};
+
+/// Checks the input of a new table, if it has one.
+pub(super) async fn check(pipelines: &Pipelines, table: &Definition) -> Result<(), Failure> {
+    let (Some(input), image) = (table.sink_input(), pipelines.server.image()) else { return Ok(()) };
+    if image.level() < SQL_REVISION_LEVEL {
+        return Err(conflict(format!(
+            "a sink with FROM needs feature level {SQL_REVISION_LEVEL}: upgrade all brokers"
+        )));
+    }
+    let (name, catalog) = (&input.source.name, pipelines.catalog(&image));
+    let topic = topics::require(&image, &input.source.topic)?;
+    let passes_upserts = |it: &CatalogEntry| it.plan.iter().filter_map(|it| it.graph()).any(|it| it.passes_upserts());
+    let reason = match table.kind {
+        SourceKind::Stream => return Ok(()),
+        _ if catalog.writers(topic.id).any(passes_upserts) => {
+            "it has a record for each change of its source, so a sink would delete rows that it has never written"
+        }
+        _ if catalog.definitions.is_orphaned(name) => "its pipeline has ended, and may have left any deletions",
+        _ if topic_rows::has_moved_key(pipelines, topic).await? => {
+            "some keys have records in several partitions, as after a rescaling"
+        }
+        _ => return Ok(()),
+    };
+    let remedy = "Use a materialized view of it, or INSERT INTO a sink with columns";
+    Err(conflict(format!("a sink cannot read {name} directly: {reason}. {remedy}")))
+}
+
+/// Whether a sink that has the first definition of its input still reads the records of the second.
+pub(crate) fn can_read((old, new): (&Definition, &Definition)) -> bool {
+    let layout = |sink: &Definition| {
+        let Source { topic, key_format, value_format, unwrapped, timestamps, .. } = sink.sink_input()?.source.clone();
+        let (columns, key) = sink.physical_columns();
+        let key = Vec::from_iter(key.iter().map(|&index| columns[index].0.clone()));
+        Some((topic, key_format, value_format, unwrapped, timestamps, sink.kind, key))
+    };
+    let is_positional = old.sink_input().is_some_and(|it| readers::is_positional(it.source.value_format));
+    layout(old) == layout(new) && (!is_positional || old.physical_columns() == new.physical_columns())
+}
