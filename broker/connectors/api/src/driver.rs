@@ -36,6 +36,8 @@ pub struct Table {
     pub resync_id: u64,
     /// Only in a shared task, whose other tables continue. It was paused, or has failed.
     pub is_paused: bool,
+    /// Only in [`Driver::prepare`]: the table exists, and keeps its columns.
+    pub keeps_columns: bool,
 }
 
 /// What a broker lends to a driver.

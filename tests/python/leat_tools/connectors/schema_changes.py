@@ -130,3 +130,11 @@ def test_a_publication_of_a_schema_publishes_its_tables(rig: Rig) -> None:
     source.read("t", options=", 'publication.name'='p'")
     rig.db.execute("DELETE FROM t WHERE id = 1")
     source.agree("t")
+
+
+def test_a_rename_is_followed_after_an_unused_column_was_dropped(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.add("t", "id int PRIMARY KEY, v text, unused int")
+    db.execute("ALTER TABLE t DROP unused; ALTER TABLE t RENAME v TO w; INSERT INTO t VALUES (3, 'c')")
+    leat.sql(leat.wait_state("t", "failed")["error"].split("to continue, run ")[1])
+    leat.wait_rows("SELECT v FROM t WHERE id = 3", [["c"]])

@@ -86,6 +86,7 @@ pub async fn table(pipelines: &Pipelines, connector: &Connector) -> Result<Table
         details: connector.details.clone().into(),
         resync_id: connector.resync_id,
         is_paused: matches!(connector.state(), ConnectorState::Paused | ConnectorState::Failed),
+        keeps_columns: false,
     })
 }
 

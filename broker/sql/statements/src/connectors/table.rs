@@ -210,7 +210,9 @@ async fn prepare(
     let (server, (columns, primary_key)) = (&pipelines.server, declared.physical_columns());
     let mut sealed = server.image().connection_of(connector).map(|it| it.options.clone()).unwrap_or_default();
     sealed.set_all(connector.options.clone());
+    let catalog = pipelines.catalog(&server.image());
     let mut table = Table {
+        keeps_columns: catalog.definitions.get(&declared.name) == Some(declared),
         id: connector.id(),
         name: declared.name.clone(),
         options: connectors::unseal(pipelines, &sealed).await?,

@@ -41,7 +41,12 @@ pub(super) async fn prepare(cx: Context<'_>, table: &mut Table) -> Result<()> {
     }
     infer_schema(cx, table, &relation, server)?;
     let capture = Capture::inspect(&mut sql, table, &publication).await?.map_err(Error::Fatal)?;
-    if let Some(missing) = capture.missing_column(table) {
+    // The running source decides about a column that was dropped or renamed since.
+    let may_be_missing = |&index: &usize| {
+        let column = &table.columns[index];
+        table.keeps_columns && !table.primary_key.contains(&index) && capture::source_name(table, column) == column.name
+    };
+    if let Some(missing) = capture.missing_column(table).filter(|_| !capture.missing.iter().all(may_be_missing)) {
         return Err(Error::Fatal(missing));
     }
     if capture.partitions.iter().any(|it| !it.has_full_identity) {
