@@ -38,6 +38,8 @@ pub struct Table {
     pub is_paused: bool,
     /// Only in [`Driver::prepare`]: the table exists, and keeps its columns.
     pub keeps_columns: bool,
+    /// Likewise: it is a new sink of an existing topic.
+    pub has_new_input: bool,
 }
 
 /// What a broker lends to a driver.

@@ -9,6 +9,7 @@ use leat_metadata::{Topic, pipeline_of_producer};
 use leat_node::server::Server;
 use leat_operators::stage::StageError;
 use leat_planner::compile::NewRecord;
+use leat_protocol::partitioner;
 use leat_protocol::records::{self, BatchHeader, Builder};
 use leat_sql_runtime::{Pipelines, records_from, tables};
 use leat_state::{Group, Store};
@@ -79,10 +80,14 @@ pub(super) async fn find(
     Ok(None)
 }
 
-/// Whether some key has records in two partitions, as after a rescaling.
-pub(super) async fn has_moved_key(pipelines: &Pipelines, topic: &Topic) -> Result<bool, Failure> {
+/// Whether some key has records in two partitions, as after a rescaling. If the writer `places_keys` by Kafka's
+/// partitioner, one in another partition is enough.
+pub(super) async fn has_moved_key(pipelines: &Pipelines, topic: &Topic, places_keys: bool) -> Result<bool, Failure> {
     let (server, mut seen, mut value) = (&pipelines.server, Store::new(pipelines.backend.clone()), Vec::new());
     let mut has_moved = |key: &[u8], partition: [u8; 4]| -> Result<bool, StageError> {
+        if places_keys {
+            return Ok(partitioner::for_key(key, topic.partitions.len()) != u32::from_be_bytes(partition) as usize);
+        }
         let group = Group { table: 0, key };
         if seen.get(group, &[], &mut value)? {
             return Ok(value != partition);

@@ -163,3 +163,29 @@ def test_a_later_filter_and_a_dropped_column_harm_no_row(rig: Rig) -> None:
     db.execute("ALTER TABLE u DROP v; UPDATE u SET id = id")
     source.fails("u", "p")
     db.wait_rows("TABLE p ORDER BY 1", [(1, "a"), (2, "b")])
+
+
+def test_a_sink_of_a_view_that_was_just_rescaled_has_all_rows(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", rows="SELECT n, n % 20 FROM generate_series(1, 100) n")
+    source.read("t")
+    view = "CREATE OR REPLACE MATERIALIZED VIEW x WITH (partitions={}) AS SELECT v, COUNT(*) AS n FROM t WHERE id > {} GROUP BY v;"
+    leat.sql(view.format(2, 0) + sink_from("o", "x"))
+    db.wait_rows("SELECT count(*) FROM o", [(20,)])
+    leat.sql("DROP TABLE o;" + view.format(5, 50) + sink_from("o", "x"))
+    assert "sink.resync.delete-all" in str(leat.notices), leat.notices
+    db.wait_rows("TABLE o ORDER BY 1", db.execute("SELECT v, COUNT(*) FROM t WHERE id > 50 GROUP BY v ORDER BY 1"))
+
+
+def test_views_of_windows_and_of_hidden_keys_have_all_rows_in_several_partitions(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    leat.sql(f"""
+        CREATE STREAM s (k INT, ts TIMESTAMP) WITH (kafka_topic='s', value_format='json', timestamp='ts', dialect='standard');
+        INSERT INTO s VALUES {", ".join(f"({n % 5}, TIMESTAMP '2026-01-01 00:{n:02}:00')" for n in range(30))};
+        CREATE MATERIALIZED VIEW w WITH (partitions=4) AS SELECT k, window_start, window_end, COUNT(*) AS n
+            FROM TABLE(TUMBLE(TABLE s, DESCRIPTOR(ts), INTERVAL '1' MINUTE)) GROUP BY k, window_start, window_end;
+        CREATE MATERIALIZED VIEW h WITH (partitions=4) AS SELECT k FROM s;
+        CREATE MATERIALIZED VIEW r WITH (partitions=4) AS SELECT k, ts FROM s QUALIFY ROW_NUMBER() OVER (PARTITION BY k ORDER BY ts) <= 6;
+        {"".join(sink_from(f"{name}_out", name) for name in "whr")}""")
+    for name in "whr":
+        db.wait_rows(f"SELECT count(*) FROM {name}_out", [(30,)])

@@ -137,3 +137,14 @@ def test_a_hundred_sinks_share_a_few_connections(rig: Rig) -> None:
         [(sessions,)] = db.execute("SELECT count(*) FROM pg_stat_activity WHERE usename = 'leat' AND datname = current_database()")
     assert sessions <= 28, sessions
     db.wait_rows("TABLE t0", [(1,)])
+
+
+def test_an_unreadable_record_of_a_table_deletes_no_row(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, v int)")
+    leat.sql(f"""
+        CREATE TABLE u (id INT, v INT, PRIMARY KEY (id) NOT ENFORCED)
+            WITH ('connector'='upsert-kafka', 'topic'='u', 'key.format'='json', 'value.format'='json', 'partitions'='1');
+        INSERT INTO u VALUES (1, 1), (2, 2); {sink("o", "o")} INSERT INTO o SELECT * FROM u""")
+    leat.command("produce", "u", "--key-delimiter", "|", text='{"id":1}|garbage\n{"id":2}|{"id":2,"v":"x"}\n{"id":3}|{"id":3,"v":3}\n')
+    db.wait_rows("TABLE o ORDER BY 1", [(1, 1), (2, 2), (3, 3)])

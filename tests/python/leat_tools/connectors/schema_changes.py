@@ -138,3 +138,13 @@ def test_a_rename_is_followed_after_an_unused_column_was_dropped(rig: Rig) -> No
     db.execute("ALTER TABLE t DROP unused; ALTER TABLE t RENAME v TO w; INSERT INTO t VALUES (3, 'c')")
     leat.sql(leat.wait_state("t", "failed")["error"].split("to continue, run ")[1])
     leat.wait_rows("SELECT v FROM t WHERE id = 3", [["c"]])
+
+
+def test_no_change_is_applied_by_a_key_that_was_dropped(rig: Rig) -> None:
+    source, db = Source(rig), rig.db
+    source.add("t")
+    db.execute("UPDATE t SET v = 'c' WHERE id = 2")
+    source.agree("t")
+    db.execute("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, v); INSERT INTO t VALUES (1, 'z'); DELETE FROM t WHERE v = 'z'")
+    source.fails("t", "create it again")
+    source.agree("t")

@@ -139,7 +139,7 @@ impl<'a> Input<'a> {
         self.decoder.load_schemas(&self.task.pipelines, &self.records).await?;
         for record in std::mem::take(&mut self.records) {
             let mut change = undecoded(&record);
-            if self.is_deleted_before(&change)? {
+            if self.decoder.is_misplaced(&record, progress.topic.partition_count) || self.is_deleted_before(&change)? {
                 continue;
             }
             match self.decoder.decode(&record, &mut change) {
@@ -236,6 +236,9 @@ impl SinkInput for Input<'_> {
         for position in applied {
             let scan =
                 self.task.scan(self.progress.topic.partition(position.partition), 0..position.offset + 1, |record| {
+                    if self.decoder.is_misplaced(&record, self.progress.topic.partition_count) {
+                        return Ok(());
+                    }
                     record.key.map_or(Ok(()), |key| deleted.set(&key, record.value.is_none()))
                 });
             scan.await?;

@@ -8,6 +8,7 @@ use leat_formats::schema::VisibleSchemas;
 use leat_formats::{Decoder, Header, ObjectReader, RecordInput};
 use leat_plan::{Format, TimestampFormat};
 use leat_planner::compile::{Definition, SinkInput};
+use leat_protocol::partitioner;
 use leat_sql_runtime::{Pipelines, latest_schema_sequence};
 use leat_values::value::{Type, Value};
 
@@ -68,6 +69,12 @@ impl<'a> RowDecoder<'a> {
             decoder.set_visible_schemas(VisibleSchemas { sequence_max, end_offset: 0 });
         }
         Ok(())
+    }
+
+    /// See [`SinkInput::is_placed`].
+    pub(super) fn is_misplaced(&self, record: &ConsumerRecord, partition_count: i32) -> bool {
+        let key = record.key.as_ref().filter(|_| matches!(&self.reader, Reader::Input(it) if it.input.is_placed));
+        key.is_some_and(|key| partitioner::for_key(key, partition_count as usize) != record.partition as usize)
     }
 
     /// Gives the change of a record its row. Returns false if the record is no row, or why it is rejected.

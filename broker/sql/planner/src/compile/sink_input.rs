@@ -20,6 +20,8 @@ pub struct SinkInput {
     pub columns: Vec<usize>,
     /// Conditions over the source that fail for a row that violates a constraint.
     pub checks: Vec<Expr>,
+    /// A record outside the partition of its key is from before a rescaling, and no row.
+    pub is_placed: bool,
 }
 
 /// The sink has the stored columns and the primary key of its input.
@@ -55,7 +57,8 @@ pub(super) fn define(
     }
     let source = input.record_source(session.declared_rules(input.dialect), |index| columns.contains(&index));
     if let Some(connector) = &mut sink.connector {
-        connector.input = Some(Box::new(SinkInput { source, columns, checks: input.row_checks() }));
+        let is_placed = input.is_materialized_view && !input.windowed && input.key_window.is_none();
+        connector.input = Some(Box::new(SinkInput { source, columns, checks: input.row_checks(), is_placed }));
     }
     Ok(Definition { kind: input.kind, ..sink })
 }

@@ -87,6 +87,7 @@ pub async fn table(pipelines: &Pipelines, connector: &Connector) -> Result<Table
         resync_id: connector.resync_id,
         is_paused: matches!(connector.state(), ConnectorState::Paused | ConnectorState::Failed),
         keeps_columns: false,
+        has_new_input: false,
     })
 }
 

@@ -19,13 +19,19 @@ pub(super) async fn check(pipelines: &Pipelines, table: &Definition) -> Result<(
     let (name, catalog) = (&input.source.name, pipelines.catalog(&image));
     let topic = topics::require(&image, &input.source.topic)?;
     let passes_upserts = |it: &CatalogEntry| it.plan.iter().filter_map(|it| it.graph()).any(|it| it.passes_upserts());
+    let places_keys = |it: &CatalogEntry| {
+        it.definition().is_some_and(|it| !it.windowed && it.key_window.is_none())
+            && it.plan.iter().filter_map(|it| it.graph()).any(|it| !it.is_lowered)
+    };
     let reason = match table.kind {
         SourceKind::Stream => return Ok(()),
         _ if catalog.writers(topic.id).any(passes_upserts) => {
             "it has a record for each change of its source, so a sink would delete rows that it has never written"
         }
         _ if catalog.definitions.is_orphaned(name) => "its pipeline has ended, and may have left any deletions",
-        _ if topic_rows::has_moved_key(pipelines, topic).await? => {
+        _ if !input.is_placed
+            && topic_rows::has_moved_key(pipelines, topic, catalog.writers(topic.id).any(places_keys)).await? =>
+        {
             "some keys have records in several partitions, as after a rescaling"
         }
         _ => return Ok(()),

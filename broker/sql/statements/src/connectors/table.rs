@@ -95,6 +95,10 @@ async fn replace(
                 Code::ConnectorState,
                 format!("Connector {name} takes a new snapshot, because its columns have changed."),
             ));
+        } else if new.sink_input().is_some() && new.connector_role() == Some(Role::TableSink) {
+            let message =
+                format!("Delivered rows keep their old columns. With a key, RESUME {name} RESYNC writes them again.");
+            notices.push(Notice::warning(Code::ExistingData, message));
         }
     }
     let (record, readers) = check_definition(pipelines, stored, new, true).await?;
@@ -212,6 +216,7 @@ async fn prepare(
     sealed.set_all(connector.options.clone());
     let catalog = pipelines.catalog(&server.image());
     let mut table = Table {
+        has_new_input: declared.sink_input().is_some() && catalog.definitions.get(&declared.name).is_none(),
         keeps_columns: catalog.definitions.get(&declared.name) == Some(declared),
         id: connector.id(),
         name: declared.name.clone(),

@@ -71,7 +71,11 @@ impl Driver for PostgresSink {
                 if table.columns.is_empty() {
                     schema::adopt_columns(table, &relation);
                 }
-                Target::open(cx, &mut client, table, relation).await?.relation.schema
+                let relation = Target::open(cx, &mut client, table, relation).await?.relation;
+                if table.has_new_input {
+                    warn_of_rows(cx, &mut client, table, &relation).await;
+                }
+                relation.schema
             }
             None => {
                 schema::create_statement(table, &name)?;
@@ -108,6 +112,20 @@ impl Sink for PostgresSink {
         Writer { cx, table, session, target, offsets, settings: Settings::of(table)?, waiting: Vec::new() }
             .run(input)
             .await
+    }
+}
+
+/// A role that may only write gets no warning.
+async fn warn_of_rows(cx: Context<'_>, client: &mut Client, table: &Table, relation: &Relation) {
+    let name = relation.sql_name();
+    if client.query(&format!("SELECT true FROM {name} LIMIT 1"), &[]).await.is_ok_and(|rows| !rows.is_empty()) {
+        let effect = if table.primary_key.is_empty() { "appends all records of its input" } else { "keeps other keys" };
+        let message = format!(
+            "{name} has rows, and the sink {effect}. If an earlier sink wrote them, set \
+             'sink.resync.delete-all'='true', and run RESUME {} RESYNC",
+            table.name
+        );
+        cx.reporter.warn(table.id, &message);
     }
 }
 

@@ -15,6 +15,9 @@ use crate::postgres::types::{Attribute, Relation, TableName};
 /// The error says why a table cannot be read, and the remedy.
 pub(super) type Verdict<T> = std::result::Result<T, String>;
 
+/// Starts the verdict about a table whose changes can no longer be applied by key.
+pub(super) const UNENFORCED_KEY: &str = "PostgreSQL does not enforce this primary key";
+
 /// Columns that only some versions have are read through `to_jsonb`.
 const PROPERTIES: &str = "
     SELECT c.relpersistence = 'p' AND c.relkind IN ('r', 'p'), c.relreplident = 'f',
@@ -214,7 +217,7 @@ impl Capture {
             )
         } else if !table.primary_key.is_empty() && !is_key {
             format!(
-                "PostgreSQL does not enforce this primary key on {name}; it needs NOT NULL columns, and a unique \
+                "{UNENFORCED_KEY} on {name}; it needs NOT NULL columns, and a unique \
                  index that is not deferrable"
             )
         } else if !publication.is_own && !is_published {

@@ -37,7 +37,12 @@ impl<'a> Decoder<'a> {
     /// Sets the layout of the changes that follow.
     pub(super) async fn describe(&mut self, task: &mut Task<'a>, relation: &Relation<'_>) -> Result<()> {
         let has = |name: &str, type_oid: u32| relation.columns.contains(&(name.as_bytes(), type_oid));
-        if let Some(capture) = self.capture.as_mut().filter(|it| !it.present().all(|it| has(&it.name, it.type_oid))) {
+        // PostgreSQL repeats the layout after any DDL, which may have dropped the key, and for each partition.
+        let is_repeated = self.writer.is_ok();
+        let is_outdated = |it: &&mut Capture| {
+            (is_repeated && it.relation.kind == 'r') || !it.present().all(|it| has(&it.name, it.type_oid))
+        };
+        if let Some(capture) = self.capture.as_mut().filter(is_outdated) {
             *capture = task.inspect(self.table).await?;
         }
         self.writer = self.new_writer(task, relation).map(|writer| (writer, relation.columns.len()));

@@ -3,7 +3,7 @@
 use leat_connector_api::{self as api, Context, SourceOutput, Table};
 use prost::Message as _;
 
-use super::capture::Capture;
+use super::capture::{Capture, UNENFORCED_KEY};
 use super::fingerprint::Fingerprint;
 use super::position::Position;
 use super::publication::Publication;
@@ -204,7 +204,14 @@ impl<'a> Task<'a> {
         if capture.is_err() {
             renames::check_table(self, index).await?;
         }
-        let capture = capture.map_err(stop)?;
+        let capture = capture.map_err(|reason| match reason.starts_with(UNENFORCED_KEY) {
+            true => {
+                let remedy =
+                    format!("Restore that and run RESUME {} RESYNC, or drop the table and create it again", table.name);
+                Exit::Halt(index, format!("{reason}. {remedy}"))
+            }
+            false => stop(reason),
+        })?;
         renames::check_columns(self, index, &capture)?;
         self.cx.reporter.set_warning(table.id, "narrow columns", capture.narrow_columns(table).as_deref());
         if let Some(entry) = self.position.index_of(table).filter(|_| self.position.has_snapshot(table)) {

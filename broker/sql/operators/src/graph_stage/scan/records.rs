@@ -192,7 +192,10 @@ impl ScanInput {
                 self.outcomes.report(index, Cause::Rejected(DecodeError(reason, diagnosis).into()));
                 let timestamp = self.timestamp(record.timestamp);
                 let deletions = self.decoder.decode_change_as_deletions(&record, timestamp);
-                push_change(&deletions, self.meta(record.offset, index, timestamp, watermark), batch)?;
+                let is_upsert = deletions.added.is_some() && self.scan.source.deletion_column().is_some();
+                if !(is_upsert && self.graph.limits.writes_only_changes) {
+                    push_change(&deletions, self.meta(record.offset, index, timestamp, watermark), batch)?;
+                }
                 if let Some(time) = self.decode_as_deletion(&record, batch) {
                     batch.finish_row(self.meta(record.offset, index, time, watermark))?;
                 } else if self.graph.fails_on_rejection && record.value.is_some() {
@@ -211,11 +214,12 @@ impl ScanInput {
         Meta { weight: 1, time, arrival, watermark, record: Some(index) }
     }
 
-    /// A rejected record of a table still replaces the row of its key, as it does in compaction.
+    /// A rejected record of a table still replaces the row of its key, as it does in compaction. A sink keeps that row.
     #[cold]
     fn decode_as_deletion(&mut self, record: &RecordRef<'_>, batch: &mut Batch) -> Option<i64> {
-        let source = &self.scan.source;
-        source.deletion_column().filter(|_| self.graph.reconciles_tables && source.schemas.envelope.is_none())?;
+        let (source, deletes) =
+            (&self.scan.source, self.graph.reconciles_tables && !self.graph.limits.writes_only_changes);
+        source.deletion_column().filter(|_| deletes && source.schemas.envelope.is_none())?;
         let timestamp = self.timestamp(record.timestamp);
         let decoded = self.decoder.decode(&RecordRef { value: None, ..*record }, timestamp, batch);
         decoded.inspect_err(|_| batch.discard_row()).ok()?;
