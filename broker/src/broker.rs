@@ -45,6 +45,7 @@ use leat_maintenance::recovery;
 use leat_maintenance::recovery::incarnations::{self, IncarnationHistory};
 use leat_maintenance::retention;
 use leat_maintenance::watchdog;
+use leat_mirror::MirrorService;
 use leat_node::cluster::{self, TopicObserver};
 use leat_node::error::Error;
 use leat_node::listeners::{self, AdvertisedListener};
@@ -75,6 +76,7 @@ pub struct Broker {
     http: Option<HttpServer>,
     postgres: Option<PostgresServer>,
     connectors: Option<Arc<Supervisor>>,
+    mirrors: Arc<MirrorService>,
     connection_refcount: Arc<()>,
     /// Set once the shards have stopped. The peer thread runs until then.
     shards_stopped: watch::Sender<bool>,
@@ -190,7 +192,10 @@ impl Broker {
         let services = Services::new(server.clone(), in_flight_request_bytes);
         services.pipelines.connectors.install(leat_connector_drivers::drivers());
         leat_connector_host::add_hold(&services.pipelines);
-        let connector_problems = pipelines::connectors::status::problems(&services.pipelines);
+        let mirrors = MirrorService::install(&services.pipelines);
+        let (of_connectors, of_mirrors) =
+            (pipelines::connectors::status::problems(&services.pipelines), mirrors.clone());
+        let connector_problems = Box::new(move || [of_connectors(), of_mirrors.problems()].concat());
         let stopped_pipelines = pipelines::stopped_pipelines(&services.pipelines);
         monitor::install(&server, stopped_pipelines, connector_problems, shadowed_topics(&services.pipelines));
         leat_backup::restore::topic::install(&server);
@@ -228,6 +233,7 @@ impl Broker {
             http,
             postgres: None,
             connectors: None,
+            mirrors,
             connection_refcount: Arc::new(()),
             shards_stopped: watch::Sender::new(false),
             is_decommissioned: Arc::default(),
@@ -326,6 +332,7 @@ impl Broker {
         broker.postgres = PostgresServer::start(&broker.server, &broker.services.pipelines)?;
         broker.server.set_serving();
         broker.connectors = Some(Supervisor::start(&broker.services.pipelines));
+        broker.mirrors.start();
         let partitions = broker.server.image().partition_count();
         tracing::info!(
             address = %broker.bootstrap(), listeners = ?broker.addresses, http = ?broker.http_addresses(), directory = %broker.server.directory.display(), cluster_id = %broker.server.cluster_id,
@@ -404,6 +411,7 @@ impl Broker {
         // First, so that the statements in progress still find their partitions.
         self.postgres.iter().for_each(PostgresServer::close_connections);
         self.connectors.iter().for_each(|connectors| connectors.stop());
+        self.mirrors.stop();
         monitor::announce_shutdown(&self.server);
         self.server.peers.announce_shutdown();
         handover::run(&self.server, &self.handover_count);

@@ -3,8 +3,8 @@
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    acl, backup, bench, broker, cluster, completions, config, consume, demo, doctor, group, load, log, man, offsets,
-    produce, quota, records, restore, schema, sql, strays, token, topic, transaction, user, version,
+    acl, backup, bench, broker, cluster, completions, config, consume, demo, doctor, group, load, log, man, mirror,
+    offsets, produce, quota, records, restore, schema, sql, strays, token, topic, transaction, user, version,
 };
 use crate::terminal::error::{EXIT_CODES, Result};
 
@@ -79,6 +79,8 @@ pub(crate) enum Command {
     Acl(acl::Command),
     #[command(subcommand)]
     Quota(quota::Command),
+    #[command(subcommand)]
+    Mirror(mirror::Command),
     Backup(backup::Args),
     Restore(restore::Args),
     Doctor(doctor::Args),
@@ -114,6 +116,7 @@ impl Command {
             Command::Config(args) => config::run(args),
             Command::User(command) => user::run(command),
             Command::Token(command) => token::run(command),
+            Command::Mirror(command) => mirror::run(command),
             Command::Acl(command) => acl::run(command),
             Command::Quota(command) => quota::run(command),
             Command::Backup(args) => backup::run(args),

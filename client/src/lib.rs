@@ -419,6 +419,8 @@ pub use config::{
     AcknowledgementMode, Acks, AcquireMode, AdminConfig, Assignor, ConsumerConfig, GroupProtocol, IsolationLevel,
     Login, OffsetReset, ProducerConfig, SecurityProtocol, ShareConsumerConfig,
 };
+#[doc(hidden)]
+pub use consumer::raw;
 pub use consumer::{
     Commit, Consumer, ConsumerRecord, Header, PartitionAssignor, PartitionStream, RebalanceListener, Start,
     SubscribedTopics, Subscriber, TimestampType,

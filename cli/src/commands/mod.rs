@@ -14,6 +14,7 @@ pub(crate) mod group;
 pub(crate) mod load;
 pub(crate) mod log;
 pub(crate) mod man;
+pub(crate) mod mirror;
 pub(crate) mod offsets;
 pub(crate) mod produce;
 pub(crate) mod quota;

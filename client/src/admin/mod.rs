@@ -12,6 +12,7 @@ mod elections;
 mod features;
 mod groups;
 mod members;
+mod mirrors;
 mod offsets;
 mod operations;
 mod quorum;

@@ -6,11 +6,11 @@
 
 mod admin;
 mod assignor;
-mod common;
+pub(crate) mod common;
 mod consumer;
 mod credentials;
 mod file;
-mod plugin;
+pub(crate) mod plugin;
 mod producer;
 mod secret;
 mod security;

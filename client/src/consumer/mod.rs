@@ -26,6 +26,7 @@ mod partition_state;
 mod poll;
 mod positions;
 mod processed;
+pub mod raw;
 mod record;
 mod record_names;
 mod rewind;

@@ -10,12 +10,12 @@ use crate::TopicPartition;
 
 /// The fetch parameters of one partition.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct PartitionFetch {
-    pub(super) partition: TopicPartition,
-    pub(super) topic_id: Uuid,
-    pub(super) offset: i64,
-    pub(super) leader_epoch: i32,
-    pub(super) max_bytes: i32,
+pub struct PartitionFetch {
+    pub partition: TopicPartition,
+    pub topic_id: Uuid,
+    pub offset: i64,
+    pub leader_epoch: i32,
+    pub max_bytes: i32,
 }
 
 /// The fetch session with one broker. Epoch 0 requests a new session and lists all partitions.

@@ -13,6 +13,8 @@ use tokio::net::{TcpStream, lookup_host};
 
 use super::{ConnectionSecurity, ReadHalf, WriteHalf, connection_error, host};
 use crate::Error;
+use crate::config::common::Connector;
+use crate::config::plugin::Plugin;
 
 /// An HTTP address, and how to secure connections to it.
 #[derive(Debug, Clone, Default)]
@@ -25,6 +27,8 @@ pub(crate) struct Endpoint {
     pub(crate) cleartext: CleartextPolicy,
     /// Set if connections go through a proxy.
     pub(crate) proxy_route: Option<Box<Route>>,
+    /// Opens the sockets instead.
+    pub(crate) connector: Option<Plugin<Connector>>,
 }
 
 /// Whether credentials may go unencrypted to another machine.
@@ -137,7 +141,11 @@ impl Endpoint {
     }
 
     async fn connect_as(&self, resolved: &[SocketAddr], server_name: &str) -> Result<(ReadHalf, WriteHalf), Error> {
-        let stream = TcpStream::connect(resolved).await.map_err(|error| connection_error(&self.address, &error))?;
+        let stream = match &self.connector {
+            Some(connector) => connector(&self.address).await,
+            None => TcpStream::connect(resolved).await,
+        };
+        let stream = stream.map_err(|error| connection_error(&self.address, &error))?;
         self.security.wrap_stream_for(stream, &self.address, server_name).await
     }
 }

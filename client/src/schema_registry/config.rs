@@ -192,6 +192,14 @@ impl RegistryConfig {
         Ok(SchemaRegistry { transport: Arc::new(transport), cache: Arc::default() })
     }
 
+    /// Opens connections with this function, which gets `host:port`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn connector(mut self, connector: Arc<crate::config::common::Connector>) -> Self {
+        self.common.connector = Some(crate::config::plugin::Plugin(connector));
+        self
+    }
+
     fn server(&self, url: Url) -> Result<Server, Error> {
         let mut common = self.common.clone();
         common.security.protocol = if url.uses_tls { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext };
@@ -205,8 +213,15 @@ impl RegistryConfig {
         let uri = format!("{}://{}", if url.uses_tls { "https" } else { "http" }, url.address).parse().ok();
         let route = uri.as_ref().and_then(Origin::of).map(|origin| Route::new(origin, self.proxy.as_ref()));
         let proxy_route = route.filter(Route::is_proxied).map(Box::new);
-        let endpoint =
-            Endpoint { address: url.address, security, server_name: None, bootstrap_servers, cleartext, proxy_route };
+        let endpoint = Endpoint {
+            address: url.address,
+            security,
+            server_name: None,
+            bootstrap_servers,
+            cleartext,
+            proxy_route,
+            connector: common.connector,
+        };
         Ok(Server { endpoint, host: url.host, base_path: url.base_path })
     }
 }

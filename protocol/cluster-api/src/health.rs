@@ -84,6 +84,8 @@ pub enum ProblemKind {
     RejectedConnectorRecords,
     WrongClock,
     SlowDisk,
+    StoppedMirrors,
+    RetryingMirrors,
     #[default]
     /// A value of a later release.
     #[serde(other)]

@@ -21,6 +21,7 @@ mod backup;
 mod change;
 mod details;
 mod health;
+mod mirror;
 #[doc(hidden)]
 pub mod offsets;
 mod restore;
@@ -34,6 +35,7 @@ pub use backup::{
 pub use change::{Assignment, BrokerPlan, Change, Move, Plan};
 pub use details::{Details, Omission};
 pub use health::{Health, Problem, ProblemKind, RestartCheck, Severity};
+pub use mirror::{ClientProperties, MirrorDescription, MirrorRequest, MirroredGroup, MirroredTopic, NewMirror};
 pub use restore::{RestoreProgress, RestoreTopic, TopicRestore};
 pub use status::{
     BalancerState, BalancerStatus, BrokerMode, BrokerStatus, ClusterStatus, Disk, MoveProgress, QuorumRole,

@@ -57,9 +57,15 @@ pub enum Response {
 #[non_exhaustive]
 pub enum ExtendedRequest {
     /// As [`BackupRequest::Create`], but leaves out what is unavailable or lost.
-    CreatePartialBackup { job: String, full: bool },
+    CreatePartialBackup {
+        job: String,
+        full: bool,
+    },
     /// As [`Request::PollRestore`], but leaves out the records of missing and damaged objects.
-    PollPartialRestore { topic_id: String },
+    PollPartialRestore {
+        topic_id: String,
+    },
+    Mirror(crate::MirrorRequest),
 }
 
 /// The responses that have [`Details`]. A [`Response`] decodes from the same JSON, without them.
@@ -69,6 +75,7 @@ pub enum ExtendedRequest {
 pub enum ExtendedResponse {
     PollRestore(Details<crate::RestoreProgress>),
     Backup(ExtendedBackupResponse),
+    Mirror(Vec<crate::MirrorDescription>),
 }
 
 /// A [`BackupResponse`] with [`Details`].

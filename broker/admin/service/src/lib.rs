@@ -32,6 +32,7 @@ mod error;
 pub mod exposure;
 pub mod features;
 mod meter;
+pub mod mirrors;
 mod plan;
 pub mod quotas;
 pub mod reassignments;

@@ -38,10 +38,15 @@ impl Dialer {
 
     /// `host` is a name or an IP address, with or without brackets.
     pub async fn connect(&self, host: &str, port: u16) -> Result<Stream> {
+        self.connect_tcp(host, port).await.map(Stream::new)
+    }
+
+    /// Like [`Dialer::connect`], for a client that has its own TLS.
+    pub async fn connect_tcp(&self, host: &str, port: u16) -> Result<TcpStream> {
         let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
         for address in self.resolve(host, port).await? {
             match open(address).await {
-                Ok(socket) => return Ok(Stream::new(socket)),
+                Ok(socket) => return Ok(socket),
                 Err(error) => last_error = error,
             }
         }

@@ -13,6 +13,7 @@ use super::connectors::ConnectorError;
 use super::dashboards::DashboardError;
 use super::image::{Broker, Image};
 use super::level::{INTEGRITY_LEVEL, Levels, PIPELINE_TOPICS_LEVEL, SQL_SEMANTICS_V3_LEVEL};
+use super::mirrors::MirrorError;
 use super::partition::{Partition, Replica};
 use super::record::{
     Batch, BrokerConfigChanged, BrokerJoined, BrokerRegistered, BrokerUnregistered, ConfigEntry, GroupConfigChanged,
@@ -123,6 +124,9 @@ pub enum RecordError {
     /// A connection or a connector cannot be changed.
     #[error(transparent)]
     Connector(#[from] ConnectorError),
+    /// A mirror cannot be changed.
+    #[error(transparent)]
+    Mirror(#[from] MirrorError),
     /// An invalid record: for example an id that is not 16 bytes, a topic without partitions, or no
     /// ids left.
     #[error("The record is not valid: {0}.")]
@@ -135,7 +139,7 @@ impl RecordError {
         match self {
             Self::TopicExists(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
             Self::UnknownTopic(_) => ErrorCode::UNKNOWN_TOPIC_ID,
-            Self::TopicInUse(_) | Self::Schema(_) | Self::Dashboard(_) | Self::Connector(_) => {
+            Self::TopicInUse(_) | Self::Schema(_) | Self::Dashboard(_) | Self::Connector(_) | Self::Mirror(_) => {
                 ErrorCode::POLICY_VIOLATION
             }
             Self::Duplicate => ErrorCode::REQUEST_TIMED_OUT,
@@ -205,6 +209,7 @@ impl Image {
             Some(Kind::ConnectionStored(record)) => self.store_connection(record)?,
             Some(Kind::ConnectionDropped(record)) => self.drop_connection(record)?,
             Some(Kind::ConnectorChanged(record)) => self.change_connector(record)?,
+            Some(Kind::MirrorChanged(record)) => self.change_mirror(record)?,
             Some(Kind::AclAdded(rule)) => self.add_acl(rule)?,
             Some(Kind::AclRemoved(rule)) => self.remove_acl(rule)?,
             Some(Kind::QuotaChanged(record)) => self.change_quota(record)?,
@@ -285,6 +290,7 @@ impl Image {
         self.partition_count -= topic.partitions.len() as u64;
         self.topic_names.remove(&topic.id);
         self.restore_sources.remove(&topic.id);
+        self.mirrored_topics.remove(&topic.id);
         self.topics.remove(&topic.name);
         Ok(Outcome::Done)
     }

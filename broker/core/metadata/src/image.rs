@@ -12,8 +12,8 @@ use super::level::Levels;
 use super::partition::Partition;
 use super::quota::Quotas;
 use super::record::{
-    BackupDamage, BrokerModeChanged, Connection, Connector, CredentialSet, Dashboard, Endpoint, ProposalId,
-    RestoreSource, StoreClaimed, TokenSet,
+    BackupDamage, BrokerModeChanged, Connection, Connector, CredentialSet, Dashboard, Endpoint, Mirror, MirroredTopic,
+    ProposalId, RestoreSource, StoreClaimed, TokenSet,
 };
 use super::savepoint::Savepoint;
 use super::schemas::Schemas;
@@ -92,6 +92,8 @@ pub struct Image {
     pub(super) dashboards: OrdMap<String, Arc<Dashboard>>,
     pub(super) connections: OrdMap<String, Arc<Connection>>,
     pub(super) connectors: OrdMap<Uuid, Arc<Connector>>,
+    pub(super) mirrors: OrdMap<String, Arc<Mirror>>,
+    pub(super) mirrored_topics: OrdMap<Uuid, Arc<MirroredTopic>>,
     pub(super) acls: Acls,
     pub(super) quotas: Quotas,
     pub(super) group_configs: OrdMap<String, Arc<Overrides>>,
@@ -139,6 +141,8 @@ impl Default for Image {
             dashboards: OrdMap::new(),
             connections: OrdMap::new(),
             connectors: OrdMap::new(),
+            mirrors: OrdMap::new(),
+            mirrored_topics: OrdMap::new(),
             acls: Acls::default(),
             quotas: Quotas::default(),
             group_configs: OrdMap::new(),

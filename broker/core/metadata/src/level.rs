@@ -87,6 +87,9 @@ pub const METADATA_READ_INDEX_LEVEL: u32 = 6;
 /// support only lower levels also validate its records like a client's.
 pub const INSERT_LEVEL: u32 = 6;
 
+/// The level from which a cluster can have mirrors.
+pub const MIRROR_LEVEL: u32 = 6;
+
 /// The range of feature levels that a broker supports; zeros if it has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {

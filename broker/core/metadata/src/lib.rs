@@ -19,6 +19,7 @@
 //! migration   a pipeline's replacement at a savepoint
 //! schemas     the schema registry: schemas, subjects and versions
 //! dashboards  the console's dashboards
+//! mirrors     mirrors of other clusters, and their topics
 //! acl         ACLs and their evaluation
 //! quota       client quotas
 //! level       feature levels: the messages and formats that every broker supports
@@ -47,6 +48,7 @@ mod error;
 mod image;
 mod level;
 mod migration;
+mod mirrors;
 mod operations;
 mod partition;
 mod placer;
@@ -82,11 +84,12 @@ pub use error::{ApiError, ErrorKind};
 pub use image::{Broker, Image};
 pub use level::{
     ATOMIC_REPLACEMENT_LEVEL, CLOCK_LAG_LEVEL, INSERT_LEVEL, INTEGRITY_LEVEL, JOURNAL_LEVEL, LEAT_FEATURE_NAME,
-    METADATA_READ_INDEX_LEVEL, OWNERSHIP_LEVEL, QUALIFIED_NAMES_LEVEL, RESOLUTIONS_LEVEL, SERVING_LEVEL_MIN,
-    SQL_REVISION_LEVEL, SUPPORTED_LEVELS,
+    METADATA_READ_INDEX_LEVEL, MIRROR_LEVEL, OWNERSHIP_LEVEL, QUALIFIED_NAMES_LEVEL, RESOLUTIONS_LEVEL,
+    SERVING_LEVEL_MIN, SQL_REVISION_LEVEL, SUPPORTED_LEVELS,
 };
 pub use level::{LevelError, Levels};
 pub use migration::OUTPUT_RESTORE;
+pub use mirrors::{MirrorError, OWN_SCHEMA_ID_MIN};
 pub use operations::BrokerModes;
 pub use partition::{Partition, Reassignment, Recovery, Replica};
 pub use placer::Placer;

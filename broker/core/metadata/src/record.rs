@@ -9,6 +9,7 @@ mod broker;
 mod connector;
 mod dashboard;
 mod group;
+mod mirror;
 mod restore;
 mod savepoint;
 mod schema;
@@ -31,6 +32,10 @@ pub use self::connector::{
 };
 pub use self::dashboard::{Dashboard, DashboardChanged};
 pub use self::group::GroupConfigChanged;
+pub use self::mirror::{
+    Mirror, MirrorChange, MirrorChanged, MirrorState, MirroredPartition, MirroredPartitionUpdate, MirroredTopic,
+    MirroredTopicUpdate, SourceEpoch,
+};
 pub use self::restore::{
     BackupDamage, BackupDamageChanged, RestorePointsChanged, RestoreSource, TopicRestoreCompleted, TopicRestoreStarted,
 };
@@ -67,7 +72,7 @@ pub struct Record {
     /// What changes; `None` is a kind that this release does not know.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52, 64, 65, 66, 68, 69, 80, 81, 84, 85, 86, 88, 90, 91, 92, 93"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52, 64, 65, 66, 68, 69, 80, 81, 84, 85, 86, 88, 90, 91, 92, 93, 94"
     )]
     pub kind: Option<Kind>,
     /// If set, the record is rejected unless the image matches it. Set from level 4 on.
@@ -259,6 +264,9 @@ pub enum Kind {
     /// The state of a connector changes.
     #[prost(message, tag = "92")]
     ConnectorChanged(ConnectorChanged),
+    /// A mirror or one of its topics changes.
+    #[prost(message, boxed, tag = "94")]
+    MirrorChanged(Box<MirrorChanged>),
     /// An ACL is added.
     #[prost(message, tag = "40")]
     AclAdded(AclRule),

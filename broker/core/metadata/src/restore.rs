@@ -78,6 +78,8 @@ impl Image {
             dashboards: self.dashboards.clone(),
             connections: self.connections.clone(),
             connectors: self.connectors.clone(),
+            mirrors: self.mirrors.clone(),
+            mirrored_topics: self.mirrored_topics.clone(),
             acls: self.acls.clone(),
             quotas: self.quotas.clone(),
             group_configs: self.group_configs.clone(),
@@ -86,6 +88,7 @@ impl Image {
             ..empty.clone()
         };
         image.inherit_connectors();
+        image.inherit_mirrors();
         let mut placer = Placer::new(&empty, |_| true);
         for topic in self.topics() {
             placer.start_topic(&[]);

@@ -15,8 +15,8 @@ use super::level::Levels;
 use super::partition::{Partition, Reassignment, Recovery, Replica};
 use super::record::{
     AclRule, BackupDamage, BrokerModeChanged, BrokerRegistered, ConfigEntry, Connection, Connector, CredentialSet,
-    Dashboard, FeatureSet, GroupConfigChanged, PauseCause, ProposalId, QuotaChanged, RestoreSource, SavepointRestored,
-    SavepointSaved, StatementStored, StoreClaimed, TokenSet, TopicRole,
+    Dashboard, FeatureSet, GroupConfigChanged, Mirror, MirroredTopic, PauseCause, ProposalId, QuotaChanged,
+    RestoreSource, SavepointRestored, SavepointSaved, StatementStored, StoreClaimed, TokenSet, TopicRole,
 };
 use super::savepoint::{Savepoint, SavepointPart};
 use super::schemas::{Schemas, SchemasBody};
@@ -132,6 +132,10 @@ struct Body {
     connections: Vec<Connection>,
     #[prost(message, repeated, tag = "92")]
     connectors: Vec<Connector>,
+    #[prost(message, repeated, tag = "94")]
+    mirrors: Vec<Mirror>,
+    #[prost(message, repeated, tag = "95")]
+    mirrored_topics: Vec<MirroredTopic>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -296,6 +300,8 @@ impl Image {
             dashboards: self.dashboards().map(|(id, it)| (id.clone(), Dashboard::clone(it))).collect(),
             connections: self.connections().map(|it| Connection::clone(it)).collect(),
             connectors: self.connectors().map(|it| Connector::clone(it)).collect(),
+            mirrors: self.mirrors().map(|it| Mirror::clone(it)).collect(),
+            mirrored_topics: self.mirrored_topics.values().map(|it| MirroredTopic::clone(it)).collect(),
             quotas: self.quotas.to_records(),
             group_configs: self
                 .group_configs
@@ -391,6 +397,11 @@ impl Image {
         }
         image.connections = body.connections.into_iter().map(|it| (it.name.clone(), Arc::new(it))).collect();
         image.connectors = body.connectors.into_iter().map(|it| (it.id(), Arc::new(it))).collect();
+        image.mirrors = body.mirrors.into_iter().map(|it| (it.name.clone(), Arc::new(it))).collect();
+        for topic in body.mirrored_topics {
+            let id = Uuid::from_slice(&topic.topic_id).map_err(|_| Error::Malformed("a mirrored topic".to_owned()))?;
+            image.mirrored_topics.insert(id, Arc::new(topic));
+        }
         image.backup_damage = Arc::new(body.backup_damage);
         image.restore_points = body.restore_points.into_iter().collect();
         image.security = Arc::new(body.security.unwrap_or_default());

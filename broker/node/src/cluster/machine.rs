@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use leat_config::{Key, TopicConfig, broker, topic};
+use leat_metadata::record::MirrorChange;
 use leat_metadata::record::{ConfigEntry, ProposalId};
 use leat_metadata::{
     ApiError, Batch, Image, Kind, LevelError, Outcome, Outcomes, Record, RecordError, SUPPORTED_LEVELS, Topic,
@@ -143,6 +144,11 @@ impl MetadataMachine {
             Kind::TopicDeleted(record) => &record.topic_id,
             Kind::TopicConfigChanged(record) => &record.topic_id,
             Kind::PartitionRecovered(record) => &record.topic_id,
+            Kind::MirrorChanged(record) => match record.change.as_ref()? {
+                MirrorChange::AddTopic(topic) => &topic.topic_id,
+                MirrorChange::UpdateTopic(update) if update.state.is_some() => &update.topic_id,
+                _ => return None,
+            },
             _ => return None,
         };
         self.image.topic_by_id(Uuid::from_slice(id).ok()?).cloned()
@@ -203,7 +209,7 @@ impl MetadataMachine {
                 let inputs = topics.into_iter().flat_map(|topics| topics.inputs());
                 inputs.filter_map(|id| self.server.partitions.topic(id)).for_each(|local| require_ticks(&local));
             }
-            (Kind::HistoryRestored(_), Some(topic)) => self.update_restoring(topic.id),
+            (Kind::HistoryRestored(_) | Kind::MirrorChanged(_), Some(topic)) => self.update_restoring(topic.id),
             (Kind::TopicDeleted(_), Some(topic)) => self.remove_topic(topic),
             (Kind::TopicConfigChanged(_), Some(topic)) => {
                 if let Some(topic) = current_topic(&topic.name) {
@@ -302,6 +308,7 @@ impl MetadataMachine {
 
     fn set_restoring(&self, partition: &Partition) {
         let (image, GroupId { topic_id, partition: index }) = (&self.image, partition.group);
+        partition.set_mirrored(image.is_mirrored(topic_id));
         partition.set_restoring(
             image.restore_source(topic_id).is_some() || image.pending_history(topic_id, index).is_some(),
         );

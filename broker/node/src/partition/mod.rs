@@ -127,6 +127,8 @@ pub struct Partition {
     recovering: AtomicBool,
     rolled_back: AtomicBool,
     restoring: AtomicBool,
+    /// Only a mirror appends to it.
+    mirrored: AtomicBool,
     /// See [`Partition::set_tick_interval_ms`]; 0 for none.
     tick_interval_ms: AtomicU64,
     reader: ArcSwapOption<LogReader>,
@@ -197,6 +199,7 @@ impl Partition {
             recovering: AtomicBool::new(false),
             rolled_back: AtomicBool::new(false),
             restoring: AtomicBool::new(false),
+            mirrored: AtomicBool::new(false),
             tick_interval_ms: AtomicU64::new(0),
             reader: ArcSwapOption::empty(),
             initial_term: OnceLock::new(),
@@ -233,6 +236,14 @@ impl Partition {
 
     pub(crate) fn set_restoring(&self, is_restoring: bool) {
         self.restoring.store(is_restoring, Ordering::Release);
+    }
+
+    pub(crate) fn is_mirrored(&self) -> bool {
+        self.mirrored.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_mirrored(&self, is_mirrored: bool) {
+        self.mirrored.store(is_mirrored, Ordering::Release);
     }
 
     /// Makes the leader append a tick before a batch, unless it did within this time. Pipelines

@@ -105,6 +105,8 @@ pub struct Server {
     pub backups: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
     /// The partitions that this broker restores, whose type belongs to `leat-backup` above.
     pub restores: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
+    /// What runs this broker's mirrors, whose type belongs to the admin service above.
+    pub mirrors: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
     pub retention_holds: Mutex<Vec<Arc<dyn RetentionHold>>>,
     pub verifications: Verifications,
     pub view_requests: ViewRequests,
@@ -193,6 +195,7 @@ impl Server {
             monitor: OnceLock::new(),
             backups: OnceLock::new(),
             restores: OnceLock::new(),
+            mirrors: OnceLock::new(),
             retention_holds: Mutex::default(),
             balancer_status: Mutex::default(),
             shards: OnceLock::new(),

@@ -26,12 +26,14 @@ pub struct Ticket {
     pub permit: Option<Arc<Permit>>,
     /// Set for a restored batch, which is appended only at the base offset that it has.
     pub keeps_offset: bool,
+    /// Set for such a batch of a mirror, which a promoted topic rejects.
+    pub is_mirrored: bool,
 }
 
 impl Ticket {
     pub fn new() -> (Ticket, oneshot::Receiver<ProposalOutcome>) {
         let (reply, outcome) = oneshot::channel();
-        (Ticket { reply, permit: None, keeps_offset: false }, outcome)
+        (Ticket { reply, permit: None, keeps_offset: false, is_mirrored: false }, outcome)
     }
 
     pub fn respond(self, outcome: ProposalOutcome) {

@@ -379,8 +379,21 @@ impl Shard {
             return pending.push(command);
         }
         match command {
+            ReplicaCommand::Propose { ticket, .. } if ticket.is_mirrored && !driver.partition.is_mirrored() => {
+                ticket.respond(leat_replica::ProposalOutcome::NotLeader);
+            }
             ReplicaCommand::Propose { batch, header, ticket, .. } if ticket.keeps_offset => {
                 driver.step(Event::ProposeAtOffset { batch, header, token: ticket });
+            }
+            // No transaction has a record here, and its marker would take an offset of the source.
+            ReplicaCommand::Propose { header, ticket, .. } if driver.partition.is_mirrored() && header.is_control() => {
+                ticket.respond(leat_replica::ProposalOutcome::Duplicate { base_offset: -1, timestamp: -1 });
+            }
+            ReplicaCommand::Propose { ticket, .. } if driver.partition.is_mirrored() => {
+                let reason =
+                    "the topic is mirrored from another cluster; it accepts records after `leat mirror promote`";
+                let code = leat_protocol::ErrorCode::POLICY_VIOLATION;
+                ticket.respond(leat_replica::ProposalOutcome::Rejected(code, reason.to_owned()));
             }
             // Every writer retries this error, and knows that nothing was appended.
             ReplicaCommand::Propose { ticket, .. } if driver.partition.is_restoring() => {

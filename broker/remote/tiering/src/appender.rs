@@ -1,4 +1,4 @@
-//! Appends batches from the object store to a partition that rejects other writers. A batch is
+//! Appends batches from the object store or another cluster to a partition that rejects other writers. A batch is
 //! appended only at its own offset, so an attempt that is repeated or late has no effect.
 
 use std::collections::VecDeque;
@@ -21,6 +21,12 @@ const IN_FLIGHT_BATCHES_MAX: usize = 4096;
 /// The most offsets of one empty batch. A segment spans fewer than 2^31.
 const GAP_OFFSETS_MAX: i64 = 1 << 30;
 
+/// The low byte of a batch's attributes, and its transactional flag (docs/disk.md).
+const ATTRIBUTES_LOW_BYTE: usize = 22;
+const TRANSACTIONAL: u8 = 0x10;
+/// Producer id, producer epoch and base sequence. Each is -1 in a batch without a producer.
+const PRODUCER_FIELDS: std::ops::Range<usize> = 43..57;
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The leader cannot append for now. A later attempt continues.
@@ -38,7 +44,9 @@ pub type Result<T> = std::result::Result<T, Error>;
 #[derive(Debug)]
 pub struct Appender<'a> {
     server: &'a Server,
-    pub partition: &'a Arc<Partition>,
+    pub partition: Arc<Partition>,
+    /// Its batches are rejected once the topic is promoted.
+    pub is_mirror: bool,
     /// The log start of the source, which can lie within a batch.
     log_start: i64,
     is_trimmed: bool,
@@ -48,11 +56,21 @@ pub struct Appender<'a> {
 }
 
 impl<'a> Appender<'a> {
-    pub async fn start(server: &'a Server, partition: &'a Arc<Partition>, log_start: i64) -> Result<Self> {
+    pub async fn start(server: &'a Server, partition: &Arc<Partition>, log_start: i64) -> Result<Self> {
         // Commit whatever an earlier attempt has left in the log, to learn where that ends.
         let next_offset = appended_offset(server.shard(partition).trim(partition, 0).await)?;
         let (in_flight, is_trimmed) = (VecDeque::new(), log_start == 0);
-        Ok(Appender { server, partition, log_start, is_trimmed, next_offset, in_flight, in_flight_bytes: 0 })
+        let partition = partition.clone();
+        Ok(Appender {
+            server,
+            partition,
+            is_mirror: false,
+            log_start,
+            is_trimmed,
+            next_offset,
+            in_flight,
+            in_flight_bytes: 0,
+        })
     }
 
     pub fn next_offset(&self) -> i64 {
@@ -83,10 +101,10 @@ impl<'a> Appender<'a> {
             return Err(Error::Interrupted(format!("the disk of broker {} is full", self.server.node_id)));
         }
         let (mut ticket, outcome) = Ticket::new();
-        ticket.keeps_offset = true;
+        (ticket.keeps_offset, ticket.is_mirrored) = (true, self.is_mirror);
         let (first_sequence_max, marker_check, acks) = (None, None, Acks::All);
         let proposal = ReplicaCommand::Propose { batch, header, first_sequence_max, marker_check, acks, ticket };
-        self.server.shard(self.partition).send_to(self.partition, proposal);
+        self.server.shard(&self.partition).send_to(&self.partition, proposal);
         self.next_offset = header.next_offset();
         self.in_flight.push_back((len, outcome));
         self.in_flight_bytes += len;
@@ -99,14 +117,20 @@ impl<'a> Appender<'a> {
         Ok(())
     }
 
-    /// Waits for all proposals, and then advances the log start to that of the source.
-    pub async fn trim(&mut self) -> Result<()> {
+    /// Waits for all proposals.
+    pub async fn flush(&mut self) -> Result<()> {
         while !self.in_flight.is_empty() {
             self.wait_for_oldest().await?;
         }
+        Ok(())
+    }
+
+    /// Waits for all proposals, and then advances the log start to that of the source.
+    pub async fn trim(&mut self) -> Result<()> {
+        self.flush().await?;
         self.is_trimmed = true;
         let offset = self.log_start.min(self.next_offset);
-        appended_offset(self.server.shard(self.partition).trim(self.partition, offset).await).map(drop)
+        appended_offset(self.server.shard(&self.partition).trim(&self.partition, offset).await).map(drop)
     }
 
     async fn wait_for_oldest(&mut self) -> Result<()> {
@@ -143,4 +167,15 @@ pub fn gap(start: i64, end: i64) -> std::result::Result<BytesMut, BatchError> {
         records_count: 0,
     };
     Ok(records::without_records(&header)?.into())
+}
+
+/// A copy of a checked batch without its producer and transaction: this cluster may have given the
+/// producer id to another client.
+pub fn without_producer(header: &BatchHeader, batch: &[u8]) -> BytesMut {
+    let mut batch = BytesMut::from(batch);
+    batch[ATTRIBUTES_LOW_BYTE] &= !TRANSACTIONAL;
+    batch[PRODUCER_FIELDS].fill(0xFF);
+    // This recomputes the checksum.
+    records::set_max_timestamp(&mut batch, header.max_timestamp);
+    batch
 }

@@ -174,7 +174,7 @@ async fn append(service: &Service, appender: &mut Appender<'_>, frames: &[Bytes]
             continue;
         }
         if header.base_offset > end {
-            note_loss(service, appender.partition, end..header.base_offset, "no intact chunk has these records");
+            note_loss(service, &appender.partition, end..header.base_offset, "no intact chunk has these records");
             abort_transactions(service, appender, header.base_offset).await?;
         }
         appender.skip_to(header.base_offset).await?;
@@ -191,7 +191,7 @@ async fn append(service: &Service, appender: &mut Appender<'_>, frames: &[Bytes]
 /// transactions are uploaded, so their markers are lost, and a later one must not commit them.
 async fn abort_transactions(service: &Service, appender: &mut Appender<'_>, end_offset: i64) -> appender::Result<()> {
     appender.trim().await?;
-    let partition = appender.partition;
+    let partition = &appender.partition.clone();
     let open =
         service.server.shard(partition).inspect(partition, |replica| replica.producers().open_transactions()).await;
     for (offset, open) in (appender.next_offset()..end_offset).zip(open.unwrap_or_default()) {

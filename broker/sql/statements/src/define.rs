@@ -77,6 +77,23 @@ pub(super) async fn create_source(
     out.send_created(format!("{kind} {name} reads topic {}.", definition.topic), definition.dialect).await
 }
 
+/// For a Flink table whose topic is in another cluster, and not here.
+pub(super) fn other_cluster_notice(server: &Server, define: &sql::Define, table: &Definition) -> Option<Notice> {
+    let servers = &define.settings.iter().find(|it| it.name == "properties.bootstrap.servers")?.value;
+    let (image, is_loopback) = (server.image(), |host: &str| ["localhost", "127.0.0.1"].contains(&host));
+    let is_own = |address: &str| {
+        let Some((host, port)) = address.trim().rsplit_once(':') else { return false };
+        let mut endpoints = image.brokers().flat_map(|broker| &broker.listeners);
+        endpoints
+            .any(|it| it.port.to_string() == port && (it.host == host || (is_loopback(host) && is_loopback(&it.host))))
+    };
+    let (topic, message) = (&table.topic, "This table reads a topic of this cluster. To copy that of");
+    (image.topic(topic).is_none() && !servers.split(',').any(is_own)).then(|| {
+        let command = format!("leat mirror create NAME --source {servers} --topics {topic}");
+        Notice::new(Code::Topic, format!("{message} {servers} instead, delete it and run `{command}`."))
+    })
+}
+
 /// Defines a view. If a topic was created for it, consumers may be waiting there, so it gets its
 /// pipeline. So does a view that starts at the latest offsets, whose topic would otherwise miss rows.
 pub(super) async fn create_view(

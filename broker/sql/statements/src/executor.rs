@@ -353,6 +353,14 @@ impl Executor<'_> {
         let owner_notice = authorization::owner_notice(catalog, &action, stored.owner);
         let upstream = Upstream::of(pipelines, catalog, &action, stored.settings, until_end);
         let defines = matches!(action, Action::Define { .. } | Action::Create { .. } | Action::Insert { .. });
+        if let (StatementKind::Define(define), Action::Define { definition, .. }) = (&statement.kind, &action) {
+            out.send_notices(Vec::from_iter(crate::define::other_cluster_notice(
+                &pipelines.server,
+                define,
+                definition,
+            )))
+            .await?;
+        }
         let execution = match (&statement.kind, action) {
             (StatementKind::Define(define), Action::Define { definition, already_exists: false, replaces })
                 if definition.connector.is_some() =>

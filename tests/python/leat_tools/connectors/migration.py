@@ -1,77 +1,83 @@
-"""Follows docs/migration.md with Apache Kafka and MirrorMaker 2. A second Leat broker is the old registry."""
+"""Follows docs/migration.md with Apache Kafka, and back with MirrorMaker 2. A second Leat broker is the old registry."""
 
 import json
 import re
 import shlex
 from typing import Any
 
-from .. import apache_kafka
-from ..cache import run_quietly
 from ..compat.systems import jars
 from ..java import kafka_classpath
 from ..leat import CommandError, run_leat
 from ..process import Server
 from ..wait import wait_until
 from ..workspace import ROOT
+from .mirrors import Kafka, Side, records, wait_equal
 from .rig import Rig
 
 # The frame of a value with the schema id 2.
 FRAME = "\0\0\0\0\2"
+SCHEMAS = {"users-value": '{"type":"string"}', "orders-value": '{"type":"object","properties":{"n":{"type":"integer"}}}'}
 
 
-def produce(bootstrap: str, numbers: range) -> None:
+def produce(side: Side, numbers: range) -> None:
     lines = "".join(f'{number}|{FRAME}{{"n":{number}}}\n' for number in numbers)
-    run_leat("produce", "orders", "--key-delimiter", "|", "--header", "from=shop", "-b", bootstrap, text=lines)
+    side.command("produce", "orders", "--key-delimiter", "|", "--header", "from=shop", text=lines)
 
 
-def consume(bootstrap: str, *flags: object) -> list[dict[str, Any]]:
-    """The records without their offsets."""
-    lines = run_leat("consume", "orders", "--json", *flags, "-b", bootstrap).stdout.splitlines()
-    records = [{name: record[name] for name in ("partition", "key", "value", "headers", "timestamp")} for record in map(json.loads, lines)]
-    return sorted(records, key=lambda record: record["partition"])
+def consume(side: Side, count: int) -> list[int]:
+    return [int(json.loads(line)["key"]) for line in side.command("consume", "orders", "--json", "--group", "billing", "--count", count).splitlines()]
+
+
+def read_page(addresses: dict[str, str]) -> str:
+    page = (ROOT / "docs/migration.md").read_text()
+    for name, address in addresses.items():
+        page = page.replace(name, address)
+    return page
 
 
 def test_the_page_moves_topics_group_offsets_and_schemas(rig: Rig) -> None:
-    classpath = f"{kafka_classpath()}:{jars('mirror-maker')}/mirror-maker/*"
-    java = ["java", "-Xmx512M", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classpath]
-    rig.callback(apache_kafka.stop, rig.directory / "kafka", kill=True)
-    kafka, registry, leat = apache_kafka.start(rig.directory / "kafka", ["offsets.topic.num.partitions=1"]), rig.brokers(), rig.leat
-    page = (ROOT / "docs/migration.md").read_text()
-    for name, address in {"kafka:9092": kafka, "registry:8081": registry.live.http, "leat:9092": leat.bootstrap}.items():
-        page = page.replace(name, address)
-    import_schemas, last_records, describe_group = map(shlex.split, re.findall(r"^ *leat (.*)", page, re.MULTILINE))
-    properties = rig.directory / "mirror.properties"
-    properties.write_text(page.split("```properties\n")[1].split("```")[0])
-
-    for subject, schema in {"users-value": '{"type":"string"}', "orders-value": '{"type":"object"}'}.items():
+    kafka, registry, leat = Kafka(rig), rig.brokers(), rig.leat
+    page = read_page({"kafka:9092": kafka.bootstrap, "registry:8081": registry.live.http, "leat:9092": leat.bootstrap})
+    create, query, describe, verify, promote, delete = map(shlex.split, re.findall(r"^ *leat (.*)", page, re.MULTILINE))
+    for subject, schema in SCHEMAS.items():
         registry.command("schema", "register", subject, "-", "--type", "json", text=schema)
-    run_leat("topic", "create", "orders", "--partitions", 3, "--config", "retention.ms=987654321", "-b", kafka)
-    # Deleted records make the offsets of the clusters differ.
-    produce(kafka, range(30))
-    ends = rig.directory / "ends.json"
-    ends.write_text(json.dumps({"version": 1, "partitions": [{"topic": "orders", "partition": index, "offset": -1} for index in range(3)]}))
-    run_quietly(*java, "org.apache.kafka.tools.DeleteRecordsCommand", "--bootstrap-server", kafka, "--offset-json-file", ends)
-    produce(kafka, range(30, 100))
-    consume(kafka, "--group", "billing", "--count", 70)
+    kafka.command("topic", "create", "orders", "--partitions", 3)
+    produce(kafka, range(100))
+    seen = consume(kafka, 70)
 
-    run_leat(*import_schemas)
+    run_leat(*create)
+    wait_equal(kafka, leat, "orders")
+    assert "100" in run_leat(*query).stdout
+    assert leat.sql("SELECT MAX(n) FROM orders") == [[99]]
+    assert "billing" in run_leat(*describe).stdout and "100 records equal" in run_leat(*verify).stdout
+    produce(kafka, range(100, 150))
+    run_leat(*promote)
+    produce(leat, range(150, 160))
+    assert sorted(seen + consume(leat, 90)) == list(range(160))
+    run_leat(*delete)
+
+
+def test_the_page_moves_back_with_mirror_maker(rig: Rig) -> None:
+    classpath = f"{kafka_classpath()}:{jars('mirror-maker')}/mirror-maker/*"
+    kafka, leat, properties = Kafka(rig), rig.leat, rig.directory / "mirror.properties"
+    properties.write_text(read_page({"kafka:9092": kafka.bootstrap, "leat:9092": leat.bootstrap}).split("```properties\n")[1].split("```")[0])
+    leat.command("topic", "create", "orders", "--partitions", 3)
+    produce(leat, range(100))
+    consume(leat, 100)
+    java = ["java", "-Xmx512M", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classpath]
     mirror = Server([*java, "org.apache.kafka.connect.mirror.MirrorMaker", properties], rig.directory / "mirror.log")
     rig.callback(mirror.stop, kill=True)
 
+    def contents(side: Side) -> list[list[Any]]:
+        return [[record[name] for name in ("partition", "key", "value", "headers", "timestamp")] for record in records(side, "orders")]
+
     def is_mirrored() -> bool:
         mirror.check()
-        if consume(leat.bootstrap, "--exit") != consume(kafka, "--exit"):
+        if contents(kafka) != contents(leat):
             return False
-        return [partition["lag"] for partition in json.loads(run_leat(*describe_group, "--json").stdout)["partitions"]] == [0, 0, 0]
+        return [partition["lag"] for partition in json.loads(kafka.command("group", "describe", "billing", "--json"))["partitions"]] == [0, 0, 0]
 
-    wait_until("the existing records and the group are mirrored", is_mirrored, 300, retry_on=CommandError, interval_s=2)
-    produce(kafka, range(100, 150))
-    consume(kafka, "--group", "billing", "--count", 50)
-    run_leat(*import_schemas)
-    wait_until("the later records and commits are mirrored", is_mirrored, interval_s=2)
-    assert {"n": 149} in map(json.loads, run_leat(*last_records).stdout.splitlines())
+    wait_until("the records and the group are mirrored", is_mirrored, 300, retry_on=CommandError, interval_s=2)
     mirror.stop(kill=True)
-
-    assert "987654321" in leat.command("topic", "describe", "orders", "--json")
-    produce(leat.bootstrap, range(150, 160))
-    assert sorted(int(record["key"]) for record in consume(leat.bootstrap, "--group", "billing", "--count", 10)) == list(range(150, 160))
+    produce(kafka, range(100, 110))
+    assert sorted(consume(kafka, 10)) == list(range(100, 110))

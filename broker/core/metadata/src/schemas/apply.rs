@@ -70,9 +70,10 @@ impl Image {
 
     pub(crate) fn register_schema(&mut self, record: &SchemaRegistered) -> Result<Outcome, RecordError> {
         let (next_statement_number, links_versions) = (self.next_statement_number, self.level() >= INTEGRITY_LEVEL);
+        let id_min = self.schema_id_min();
         self.change_schemas(|schemas| {
             schemas.erase(&record.erased_ids, next_statement_number)?;
-            schemas.register(record, links_versions)
+            schemas.register(record, links_versions, id_min)
         })
     }
 
@@ -91,7 +92,12 @@ impl Image {
 }
 
 impl Schemas {
-    fn register(&mut self, record: &SchemaRegistered, links_versions: bool) -> Result<Outcome, RecordError> {
+    fn register(
+        &mut self,
+        record: &SchemaRegistered,
+        links_versions: bool,
+        id_min: i32,
+    ) -> Result<Outcome, RecordError> {
         let SchemaRegistered { version, definition, .. } = record;
         let mut subject = self.unchanged_subject(&record.subject, record.revision)?;
         let guid = definition.guid[..].try_into().map_err(|_| RecordError::Invalid("its GUID is not 16 bytes"))?;
@@ -99,7 +105,7 @@ impl Schemas {
         if *version < 1 || record.id.is_some_and(|id| id < 0) || has_unknown_reference {
             return Err(RecordError::Invalid("its id, its version or a reference is out of range"));
         }
-        let id = self.choose_id(record, guid)?;
+        let id = self.choose_id(record, guid, id_min)?;
         let is_removable = |old: &Version| {
             old.is_deleted
                 && self.referrers(&record.subject, &[old.version]).iter().all(|it| self.usages(it.id).next().is_none())
@@ -152,7 +158,7 @@ impl Schemas {
     }
 
     /// The imported id, or that of an equal schema, or a new one.
-    fn choose_id(&self, record: &SchemaRegistered, guid: [u8; 16]) -> Result<i32, SchemaError> {
+    fn choose_id(&self, record: &SchemaRegistered, guid: [u8; 16], id_min: i32) -> Result<i32, SchemaError> {
         let same_guid = self.all_by_guid(guid);
         if let Some(other) = same_guid.iter().find(|other| other.definition != record.definition) {
             return Err(SchemaError::GuidInUse(other.id));
@@ -167,7 +173,7 @@ impl Schemas {
             (Some(id), _) => Ok(id),
             (None, Some(equal)) => Ok(equal.id),
             // An import may have taken the highest id. The number of schemas bounds the search.
-            (None, None) => (self.max_id().checked_add(1))
+            (None, None) => (self.max_id().checked_add(1).map(|id| id.max(id_min)))
                 .or_else(|| (1..i32::MAX).find(|id| self.by_id(*id).is_none() && self.erased_by_id(*id).is_none()))
                 .ok_or(SchemaError::Full(self.by_id.len(), "schemas")),
         }

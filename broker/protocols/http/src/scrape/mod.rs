@@ -10,11 +10,13 @@
 //! | `groups` | consumer groups and their lag |
 //! | `pipelines` | rows, watermarks, lag and state of each stage |
 //! | `connectors` | state, rows and lag of each connector |
+//! | `mirrors` | bytes, lag and stopped partitions of each mirror |
 
 mod broker;
 mod connectors;
 mod groups;
 mod metrics_writer;
+mod mirrors;
 mod partitions;
 mod pipelines;
 mod replication;
@@ -72,5 +74,6 @@ async fn render(services: &Services) -> String {
     groups::write(services, &mut writer).await;
     pipelines::write(&services.pipelines, &mut writer);
     connectors::write(&services.pipelines, &mut writer);
+    mirrors::write(server, &mut writer);
     writer.into_text()
 }

@@ -46,6 +46,9 @@ async fn run(context: &Context, body: &[u8]) -> leat_admin::Result<Vec<u8>> {
     if body.len() > UNAUTHORIZED_BYTES_MAX {
         admin.authorize_changes(caller)?;
     }
+    if let Some(ExtendedRequest::Mirror(request)) = ExtendedRequest::decode(body) {
+        return Ok(ExtendedResponse::Mirror(admin.mirror(caller, request).await?).encode());
+    }
     let (request, skips_lost) = match decode(body) {
         Ok(decoded) => decoded,
         Err(message) => return Ok(Response::Error { code: ErrorCode::INVALID_REQUEST.0, message }.encode()),

@@ -7,7 +7,6 @@
 //! topic     one topic of a running cluster: restore point -> its leaders -> ordinary replication
 //! ```
 
-mod batch;
 pub mod cluster;
 mod error;
 mod object;

@@ -112,6 +112,7 @@ fn id_of(key: &Key) -> u64 {
 fn used_ids(image: &Image) -> BTreeSet<u64> {
     let dropped = image.connectors().filter_map(|it| it.dropped_connection.as_ref()).map(|it| &it.options);
     let options = image.connections().map(|it| &it.options).chain(image.connectors().map(|it| &it.options));
+    let options = options.chain(image.mirrors().map(|it| &it.properties));
     options.chain(dropped).flat_map(|options| options.secrets.values()).map(|secret| secret.key_id).collect()
 }
 

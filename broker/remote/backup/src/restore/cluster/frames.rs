@@ -11,9 +11,9 @@ use leat_protocol::records::{self, BatchHeader};
 
 use super::Context;
 use super::filler::LostEntries;
+use crate::restore::Result;
 use crate::restore::object::LogObject;
 use crate::restore::topic::transactions::Uncommitted;
-use crate::restore::{Result, batch};
 use crate::{Part, PartitionEntry, PartitionSnapshot, Piece, read_piece};
 
 const READ_AHEAD_PIECES: usize = 4;
@@ -137,7 +137,9 @@ fn rewrite(frames: &Bytes, uncommitted: Option<&Uncommitted>) -> Result<Bytes> {
             Some((EntryKind::Membership, _)) => {
                 Some(entry::frame(EntryKind::NoOp, header.base_offset, header.partition_leader_epoch, &[]).to_vec())
             }
-            None if uncommitted.is_some_and(is_committed) => Some(batch::without_producer(&header, &frame).to_vec()),
+            None if uncommitted.is_some_and(is_committed) => {
+                Some(leat_tiering::appender::without_producer(&header, &frame).to_vec())
+            }
             _ => None,
         };
         if let Some(replacement) = replacement {

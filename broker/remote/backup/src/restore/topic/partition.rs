@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::source::Source;
 use super::transactions::Uncommitted;
-use crate::restore::{Error, Result, batch};
+use crate::restore::{Error, Result};
 use crate::{PartitionEntry, PartitionSnapshot};
 
 /// What the operator must know about a completed partition. JSON between brokers.
@@ -100,7 +100,7 @@ async fn append_records(
             outcome.has_expired_records |= is_visible && (0..expiry_ms).contains(&header.max_timestamp);
             if is_visible && header.next_offset() > appender.next_offset().max(log_start) {
                 appender.skip_to(header.base_offset).await?;
-                appender.append(batch::without_producer(&header, &batch)).await?;
+                appender.append(leat_tiering::appender::without_producer(&header, &batch)).await?;
             }
         }
     }
