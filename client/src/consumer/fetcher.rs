@@ -338,7 +338,7 @@ impl Fetcher {
 }
 
 /// Closes a fetch session without waiting for the response. Session id 0 means no session.
-fn close_session(connection: &Connection, session_id: i32, timeout: Duration) {
+pub(super) fn close_session(connection: &Connection, session_id: i32, timeout: Duration) {
     let Ok(version) = connection.version::<FetchRequest>(None) else { return };
     if session_id != 0 {
         let request = FetchRequest { session_id, session_epoch: -1, ..Default::default() };

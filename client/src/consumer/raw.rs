@@ -137,3 +137,12 @@ impl Fetcher {
         Ok(ends)
     }
 }
+
+impl Drop for Fetcher {
+    fn drop(&mut self) {
+        let cluster = self.admin.cluster();
+        if let Some(connection) = cluster.existing_connection(self.node, ConnectionKind::Fetch) {
+            super::fetcher::close_session(&connection, self.session.id, cluster.config().request_timeout);
+        }
+    }
+}

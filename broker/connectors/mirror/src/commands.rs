@@ -59,6 +59,14 @@ pub(crate) async fn handle(pipelines: &Arc<Pipelines>, request: MirrorRequest) -
         MirrorRequest::Alter { name, source, properties, bytes_per_second } => {
             let mut mirror = Arc::unwrap_or_clone(require(&name)?);
             mirror.bytes_per_second = bytes_per_second.unwrap_or(mirror.bytes_per_second);
+            let is_address = |key: &String| key == REGISTRY_URL;
+            if (source.is_some() || properties.is_some())
+                && properties.as_ref().is_none_or(|it| it.0.keys().all(is_address))
+                && link::unseal(pipelines, &mirror).await.is_ok_and(|old| !old.0.keys().all(is_address))
+                && properties.as_ref().is_none_or(|it| !it.0.is_empty())
+            {
+                return Err(Error::new("another address needs the credentials again: add --source-config"));
+            }
             if let Some(mut properties) = properties.clone() {
                 // A file of credentials need not repeat the registry's address.
                 let url =

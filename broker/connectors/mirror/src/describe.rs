@@ -48,6 +48,9 @@ pub(crate) fn stored(server: &Server, mirror: &Mirror) -> MirrorDescription {
     topics.sort_by(|one, other| one.name.cmp(&other.name));
     let inherited =
         "It is paused because this cluster was restored or copied. Resume it, unless its topics were promoted since.";
+    let moved = |name: &String| {
+        format!("The group {name} has joined or committed here, so it keeps its offsets here, whatever the source has.")
+    };
     MirrorDescription {
         name: mirror.name.clone(),
         source: mirror.source.clone(),
@@ -59,7 +62,11 @@ pub(crate) fn stored(server: &Server, mirror: &Mirror) -> MirrorDescription {
             .map(|name| MirroredGroup { name: name.clone(), state: "moved".to_owned() })
             .collect(),
         errors: Vec::new(),
-        warnings: Vec::from_iter(is_inherited.then(|| inherited.to_owned())),
+        warnings: is_inherited
+            .then(|| inherited.to_owned())
+            .into_iter()
+            .chain(mirror.moved_groups.iter().map(moved))
+            .collect(),
     }
 }
 
@@ -108,6 +115,12 @@ async fn compare(link: &Link, mirror: &Mirror, description: &mut MirrorDescripti
                 "The source's topic {name} has {lag} offsets after those that were promoted, which are not copied."
             ));
         }
+    }
+    if let Some(schemas) = link.schemas.as_ref().filter(|_| mirror.state() != MirrorState::Promoted) {
+        let skipped = schemas.skipped_subjects().await?;
+        description
+            .warnings
+            .extend(skipped.iter().map(|it| format!("The subject {it} is in a context, and not copied.")));
     }
     let listed = groups::list(link, mirror).await?;
     let shared = listed.iter().filter(|it| groups::is_share_group(it));

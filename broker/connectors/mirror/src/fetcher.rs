@@ -125,7 +125,9 @@ async fn run_session(
             session.updates.clear();
             partitions.iter().for_each(|(partition, _)| status.report(&link.name, partition.group.into(), Some(error)));
         }
-        if result.is_err() || session.followers.is_empty() {
+        if session.followers.is_empty() {
+            // The old session would omit the partitions that have not changed.
+            session.fetcher = raw::Fetcher::new(&link.source, node);
             sleep(RETRY_BACKOFF).await;
         }
     }
@@ -170,13 +172,16 @@ impl<'a> Session<'a> {
             let server = self.link.server();
             self.step(|_| true, async |follower| follower.finish_round(server, fetched_ms).await).await;
         }
+        self.report_progress();
+        self.store_updates().await
+    }
+
+    fn report_progress(&self) {
         let mut counts = self.status.0.lock();
         for (&group, follower) in &self.followers {
             counts.errors.remove(&group.into());
             counts.lags.insert(group.into(), follower.lag());
         }
-        drop(counts);
-        self.store_updates().await
     }
 
     async fn start_followers(&mut self, assignment: &Assignment) -> Result<()> {
@@ -276,15 +281,27 @@ impl<'a> Session<'a> {
     }
 
     async fn append(&mut self) -> Result<()> {
-        if let Some(schemas) = &self.link.schemas {
-            let batches = self.followers.values().flat_map(|it| &it.pending).filter_map(|it| it.bytes.as_ref());
-            schemas.import_for(self.link, batches).await?;
-        }
+        self.import_schemas().await;
         while self.followers.values().any(Follower::has_work) {
             self.step(Follower::has_work, async |follower| follower.append().await).await;
             self.store_updates().await?;
         }
         Ok(())
+    }
+
+    /// A schema that cannot be imported delays only the partitions that have its id.
+    async fn import_schemas(&mut self) {
+        let (Some(schemas), image) = (&self.link.schemas, self.link.server().image()) else { return };
+        let ids = |it: &Follower<'_>| schemas.missing_ids(&image, it.pending.iter().filter_map(|it| it.bytes.as_ref()));
+        let needs = Vec::from_iter(self.followers.iter().map(|(group, it)| (*group, ids(it))));
+        let all = BTreeSet::from_iter(needs.iter().flat_map(|it| &it.1).copied());
+        if !all.is_empty()
+            && let Some((missing, error)) = schemas.import_ids(self.link, all).await
+        {
+            for (group, _) in needs.iter().filter(|(_, ids)| !ids.is_disjoint(&missing)) {
+                self.fail(*group, Failure::Retry(error.clone()));
+            }
+        }
     }
 
     /// Runs a step of the selected followers concurrently.

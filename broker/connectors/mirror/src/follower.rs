@@ -143,7 +143,7 @@ impl<'a> Follower<'a> {
             match bytes {
                 Some(bytes) => {
                     self.appender.skip_to(header.base_offset).await?;
-                    self.appender.append(appender::without_producer(&header, &bytes)).await?;
+                    self.appender.append(appender::without_producer_and_horizon(&header, &bytes)).await?;
                 }
                 None => self.appender.skip_to(header.next_offset()).await?,
             }

@@ -1,6 +1,7 @@
 //! Copies the offsets of consumer groups, until they move here.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use leat_client::{CommittedOffset, GroupListing, TopicPartition};
@@ -13,6 +14,8 @@ use crate::patterns::Patterns;
 use crate::topics;
 
 const CONCURRENT_CALLS: usize = 16;
+/// Of a group that is idle at the source, whose offsets here can expire or be committed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Without leader epochs, which differ between the clusters.
 pub(crate) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
@@ -47,8 +50,7 @@ pub(crate) async fn source_offsets(
             read(&link.source, &group.group, |it| topics.contains(&it.topic)).await.map_err(Error::of_source)?;
         Ok::<_, Error>((!offsets.is_empty()).then(|| (group.group.clone(), offsets)))
     };
-    let offsets: Vec<_> =
-        stream::iter(copied).map(|it| read(it)).buffer_unordered(CONCURRENT_CALLS).try_collect().await?;
+    let offsets: Vec<_> = stream::iter(copied).map(read).buffer_unordered(CONCURRENT_CALLS).try_collect().await?;
     Ok(offsets.into_iter().flatten().collect())
 }
 
@@ -77,8 +79,16 @@ pub(crate) fn clamp(offsets: Offsets, ends: &HashMap<TopicPartition, i64>) -> Of
 
 #[derive(Default)]
 pub(crate) struct GroupCopy {
-    /// What this loop is sure to have written last.
-    written: HashMap<Str, Offsets>,
+    written: HashMap<Str, Written>,
+}
+
+/// What this loop has written for a group.
+#[derive(Default)]
+struct Written {
+    offsets: Offsets,
+    /// Those of a later commit that may have failed.
+    attempted: Offsets,
+    checked_at: Option<Instant>,
 }
 
 impl GroupCopy {
@@ -97,8 +107,12 @@ impl GroupCopy {
             partitions.extend(topics::partitions(&topic.name, topic.partitions.len()).filter(runs));
         }
         let names = following.iter().map(|(topic, _)| topic.name.clone()).collect();
-        let groups = source_offsets(link, &mirror, &list(link, &mirror).await?, &names).await?;
-        self.written.retain(|name, _| groups.contains_key(name));
+        let listed = list(link, &mirror).await?;
+        let (groups, listed) = (
+            source_offsets(link, &mirror, &listed, &names).await?,
+            BTreeSet::from_iter(listed.iter().map(|it| &it.group)),
+        );
+        self.written.retain(|name, _| listed.contains(name));
         if groups.is_empty() {
             return Ok(());
         }
@@ -128,17 +142,16 @@ impl GroupCopy {
 
     /// Returns false if somebody else has committed for the group.
     async fn copy_group(&mut self, link: &Link, name: &Str, offsets: Offsets) -> Result<bool> {
-        let written = self.written.get(name);
-        if written == Some(&offsets) {
+        let written = self.written.entry(name.clone()).or_default();
+        let is_written = offsets.iter().all(|(partition, offset)| written.offsets.get(partition) == Some(offset));
+        if is_written && written.checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(true);
         }
         let current = target_offsets(link, name, &offsets).await?;
-        // A predecessor has written nothing beyond the source's offsets, unless those were reset since.
-        let is_foreign = |(partition, current): (&TopicPartition, &CommittedOffset)| match written
-            .and_then(|it| it.get(partition))
-        {
-            Some(written) => current != written && *current != offsets[partition],
-            None => current.offset > offsets[partition].offset,
+        let is_foreign = |(partition, current): (&TopicPartition, &CommittedOffset)| {
+            let known = [&written.offsets, &written.attempted, &offsets].map(|it| it.get(partition));
+            // A predecessor has written nothing beyond the source's offsets, unless those were reset since.
+            !known.contains(&Some(current)) && (known[0].is_some() || current.offset > offsets[partition].offset)
         };
         if current.iter().any(is_foreign) {
             return Ok(false);
@@ -152,13 +165,15 @@ impl GroupCopy {
                 && image.topic(&partition.topic).is_some_and(|it| image.is_mirrored(it.id))
         };
         let changes = Vec::from_iter(offsets.clone().into_iter().filter(is_due));
-        self.written.remove(name);
+        written.offsets.extend(current);
+        (written.attempted, written.checked_at) = (offsets.clone(), None);
         if !changes.is_empty() {
             let failure = |error| Error::of_target(format!("cannot copy the offsets of the group {name}: {error}"));
             let results = link.target.alter_group_offsets(name, &changes).await.map_err(failure)?;
             results.into_iter().collect::<Result<(), _>>().map_err(failure)?;
         }
-        self.written.insert(name.clone(), offsets);
+        written.offsets.extend(offsets);
+        written.checked_at = Some(Instant::now());
         Ok(true)
     }
 }

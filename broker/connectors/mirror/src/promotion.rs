@@ -44,11 +44,17 @@ pub(crate) async fn promote(pipelines: &Arc<Pipelines>, mirror: &Mirror, selecti
     let link = &Link::open(pipelines, mirror).await.map_err(without_source)?;
     let partitions = source_partitions(link, mirror, selection).await?;
     let ends = complete_ends(link, &partitions).await?;
-    let names = selection.topics.iter().map(|(topic, _)| topic.name.clone()).collect();
+    let names: BTreeSet<_> = selection.topics.iter().map(|(topic, _)| topic.name.clone()).collect();
     check_groups(link, mirror, &names, &ends).await?;
     topics::copy_configs(link, &Vec::from_iter(selection.topics.iter().map(|it| it.0))).await?;
     if let Some(schemas) = &link.schemas {
-        schemas.import(link).await?;
+        let is_needed = |subject: &String| names.iter().any(|it| subject.contains(&format!(":{it}-")));
+        if let Some(subject) = schemas.skipped_subjects().await?.into_iter().find(is_needed) {
+            return Err(Error::new(format!(
+                "the subject {subject} is in a context, and not copied; fail over to do without it"
+            )));
+        }
+        schemas.import(link, true).await?;
         schemas.copy_levels(link).await?;
     }
     tokio::time::sleep(QUIET_PERIOD).await;
@@ -105,17 +111,30 @@ async fn complete_ends(link: &Link, partitions: &[TopicPartition]) -> Result<End
 
 async fn check_groups(link: &Link, mirror: &Mirror, topics: &BTreeSet<Str>, ends: &Ends) -> Result<()> {
     let listed = groups::list(link, mirror).await?;
-    let active =
-        listed.iter().filter(|it| !groups::is_share_group(it) && it.state.as_deref().is_none_or(|it| it != "Empty"));
-    for group in link.source.describe_groups(&Vec::from_iter(active.map(|it| &*it.group))).await.into_iter().flatten() {
-        if group.members.iter().flat_map(|it| &it.assignment).any(|it| topics.contains(&it.topic)) {
+    let offsets = groups::source_offsets(link, mirror, &listed, topics).await?;
+    let is_idle = |state: &str| ["Empty", "Dead"].contains(&state);
+    let active = listed.iter().filter(|it| !groups::is_share_group(it) && !it.state.as_deref().is_some_and(is_idle));
+    let active = Vec::from_iter(active);
+    for (group, description) in
+        active.iter().zip(link.source.describe_groups(&Vec::from_iter(active.iter().map(|it| &*it.group))).await)
+    {
+        let may_read = match description {
+            Ok(it) if &*it.state == "Stable" && !it.members.is_empty() => {
+                it.members.iter().flat_map(|it| &it.assignment).any(|it| topics.contains(&it.topic))
+            }
+            // Old brokers list no states.
+            Ok(it) if group.state.is_none() && is_idle(&it.state) => false,
+            // A group that rebalances shows no assignment, and a streams group no members.
+            _ => offsets.contains_key(&group.group),
+        };
+        if may_read {
             return Err(Error::not_yet(format!(
                 "the group {} still reads at the source; stop its consumers",
                 group.group
             )));
         }
     }
-    for (name, offsets) in groups::source_offsets(link, mirror, &listed, topics).await? {
+    for (name, offsets) in offsets {
         if groups::target_offsets(link, &name, &offsets).await? != groups::clamp(offsets, ends) {
             return Err(Error::not_yet(format!("the offsets of the group {name} are not copied yet")));
         }

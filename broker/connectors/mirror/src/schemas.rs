@@ -2,10 +2,12 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashSet};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use leat_admin::registry::{ConfigUpdate, Mode, NewSchema, Reference, RegisterOptions, VersionSelector};
 use leat_admin::{Admin, Caller};
+use leat_client::RegistryErrorCode;
 use leat_client::schema_registry::{Deleted, SchemaRegistry, SchemaType, SubjectVersion, Version};
 use leat_metadata::record::MirrorState;
 use leat_metadata::{Image, OWN_SCHEMA_ID_MIN};
@@ -23,12 +25,16 @@ const FRAMED_ID_MAX: i32 = 1 << 24;
 const ABSENT_IDS_MAX: usize = 100_000;
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 const REFERENCE_DEPTH_MAX: usize = 64;
+const RETRY_BACKOFF: Duration = Duration::from_secs(5);
+const CONTEXT_PREFIX: &str = ":.";
 
 pub(crate) struct SchemaImport {
     registry: SchemaRegistry,
     lock: Mutex<()>,
     /// The ids in records that the source's registry lacked.
     absent_ids: RefCell<HashSet<i32>>,
+    /// Of the last import for records.
+    failure: RefCell<Option<(Instant, Error)>>,
 }
 
 fn of_registry(error: leat_client::Error) -> Error {
@@ -41,7 +47,7 @@ fn is_copied(image: &Image, mirror: &str, subject: &str) -> bool {
     let is_promoted =
         topic.and_then(|it| image.mirrored_topic(it.id)).is_some_and(|it| it.state() == MirrorState::Promoted);
     !is_promoted
-        && !subject.starts_with(":.")
+        && !subject.starts_with(CONTEXT_PREFIX)
         && image.mirror(mirror).is_some_and(|it| it.state() != MirrorState::Promoted)
 }
 
@@ -60,7 +66,7 @@ pub(crate) async fn release(server: &Server) -> Result<()> {
 
 impl SchemaImport {
     pub(crate) fn new(registry: SchemaRegistry) -> SchemaImport {
-        SchemaImport { registry, lock: Mutex::default(), absent_ids: RefCell::default() }
+        SchemaImport { registry, lock: Mutex::default(), absent_ids: RefCell::default(), failure: RefCell::default() }
     }
 
     /// Fails if this registry has a schema of its own whose id the source has assigned, or may assign.
@@ -91,8 +97,14 @@ impl SchemaImport {
         Ok(())
     }
 
-    /// Imports the schemas that these batches name, which a pipeline would otherwise reject.
-    pub(crate) async fn import_for(&self, link: &Link, batches: impl Iterator<Item = &Bytes>) -> Result<()> {
+    /// The subjects in other contexts, whose ids can repeat those of the default one.
+    pub(crate) async fn skipped_subjects(&self) -> Result<Vec<String>> {
+        let subjects = self.registry.subjects(Deleted::Exclude).await.map_err(of_registry)?;
+        Ok(subjects.into_iter().filter(|it| it.starts_with(CONTEXT_PREFIX)).collect())
+    }
+
+    /// The ids in these batches that may be those of schemas which are not here yet.
+    pub(crate) fn missing_ids<'a>(&self, image: &Image, batches: impl Iterator<Item = &'a Bytes>) -> BTreeSet<i32> {
         let mut ids = BTreeSet::new();
         for batch in batches {
             let Ok(mut records) = records::records(batch, DECOMPRESSED_BYTES_MAX) else { continue };
@@ -100,27 +112,54 @@ impl SchemaImport {
                 ids.extend([record.key, record.value].into_iter().flatten().filter_map(framed_id));
             }
         }
-        let is_missing =
-            |id: &i32| link.server().image().schemas().by_id(*id).is_none() && !self.absent_ids.borrow().contains(id);
-        if ids.iter().any(is_missing) {
-            self.import(link).await?;
-            ids.retain(is_missing);
-            let mut absent = self.absent_ids.borrow_mut();
-            if absent.len() > ABSENT_IDS_MAX {
-                absent.clear();
-            }
-            absent.extend(ids);
+        ids.retain(|id| image.schemas().by_id(*id).is_none() && !self.absent_ids.borrow().contains(id));
+        ids
+    }
+
+    /// Imports the schemas of these ids, whose records a pipeline would reject. Returns those that stay missing, and why.
+    pub(crate) async fn import_ids(&self, link: &Link, mut ids: BTreeSet<i32>) -> Option<(BTreeSet<i32>, Error)> {
+        let recent = self.failure.borrow().clone().filter(|(at, _)| at.elapsed() < RETRY_BACKOFF);
+        if let Some((_, error)) = recent {
+            return Some((ids, error));
         }
-        Ok(())
+        let is_here = |id: &i32| link.server().image().schemas().by_id(*id).is_some();
+        let mut result = self.import(link, false).await;
+        ids.retain(|id| !is_here(id));
+        for id in ids.clone() {
+            match self.registry.schema(id).await {
+                Err(error) if error.registry_code() == Some(RegistryErrorCode::SCHEMA_NOT_FOUND) => {
+                    let mut absent = self.absent_ids.borrow_mut();
+                    if absent.len() > ABSENT_IDS_MAX {
+                        absent.clear();
+                    }
+                    absent.insert(id);
+                    ids.remove(&id);
+                }
+                Err(error) => {
+                    result = Err(of_registry(error));
+                    break;
+                }
+                Ok(_) => {}
+            }
+        }
+        let id = *ids.first()?;
+        let error = match result {
+            Ok(()) => self.import(link, true).await.err(),
+            Err(error) => Some(error),
+        };
+        let error = error.unwrap_or_else(|| Error::new(format!("no subject that is copied has the schema {id}")));
+        self.failure.replace(Some((Instant::now(), error.clone())));
+        Some((ids, error))
     }
 
     /// Copies the versions that are missing here, and their soft deletions. A conflict delays no other subject.
-    pub(crate) async fn import(&self, link: &Link) -> Result<()> {
+    /// `compares_ids` takes a request for each version that exists.
+    pub(crate) async fn import(&self, link: &Link, compares_ids: bool) -> Result<()> {
         let (_guard, mut result) = (self.lock.lock().await, Ok(()));
         link.server().refresh_image().await?;
         for subject in self.registry.subjects(Deleted::Include).await.map_err(of_registry)? {
             if is_copied(&link.server().image(), &link.name, &subject) {
-                let imported = self.import_subject(link.server(), &subject).await;
+                let imported = self.import_subject(link.server(), &subject, compares_ids).await;
                 result = result.and(imported.map_err(|error| Error::new(format!("the subject {subject}: {error}"))));
             }
         }
@@ -130,16 +169,25 @@ impl SchemaImport {
     async fn versions(&self, subject: &str, deleted: Deleted) -> Result<Vec<i32>> {
         match self.registry.versions(subject, deleted).await {
             // A subject whose versions are all deleted.
-            Err(error) if error.registry_code() == Some(leat_client::RegistryErrorCode::SUBJECT_NOT_FOUND) => {
-                Ok(Vec::new())
-            }
+            Err(error) if error.registry_code() == Some(RegistryErrorCode::SUBJECT_NOT_FOUND) => Ok(Vec::new()),
             versions => versions.map_err(of_registry),
         }
     }
 
-    async fn import_subject(&self, server: &Server, subject: &str) -> Result<()> {
+    async fn import_subject(&self, server: &Server, subject: &str, compares_ids: bool) -> Result<()> {
         let all = self.versions(subject, Deleted::Include).await?;
         for &version in &all {
+            let own_id = server.image().schemas().subject(subject).and_then(|it| Some(it.version(version)?.id));
+            if let Some(own_id) = own_id.filter(|_| compares_ids) {
+                let source = self.registry.version(subject, Version::Number(version), Deleted::Include).await;
+                let id = source.map_err(of_registry)?.id;
+                if id != own_id {
+                    return Err(Error::new(format!(
+                        "version {version} has the id {own_id} here, and {id} at the source; delete the subject here \
+                         permanently, and it is copied anew"
+                    )));
+                }
+            }
             self.import_version(server, subject, version, 0).await?;
         }
         let (live, image) = (self.versions(subject, Deleted::Exclude).await?, server.image());

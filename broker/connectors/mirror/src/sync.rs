@@ -25,7 +25,7 @@ pub(crate) async fn run(link: &Link, status: &Status) {
             groups.copy(link).await
         }),
         repeat(link, status, Part::Schemas, SCHEMAS_INTERVAL, async |_| match &link.schemas {
-            Some(schemas) => schemas.import(link).await,
+            Some(schemas) => schemas.import(link, false).await,
             None => Ok(()),
         }),
     );

@@ -383,6 +383,9 @@ impl Shard {
                 ticket.respond(leat_replica::ProposalOutcome::NotLeader);
             }
             ReplicaCommand::Propose { batch, header, ticket, .. } if ticket.keeps_offset => {
+                if ticket.is_mirrored {
+                    driver.tick_if_due();
+                }
                 driver.step(Event::ProposeAtOffset { batch, header, token: ticket });
             }
             // No transaction has a record here, and its marker would take an offset of the source.

@@ -1,6 +1,7 @@
 //! Connectors. A caller sees what `SHOW CONNECTORS` shows it, and every change runs as a SQL statement
 //! under its principal. No response has an option of a connector.
 
+use leat_cluster_api::{MirrorDescription, MirrorRequest};
 use leat_connector_api::Direction;
 use leat_node::clock::now_ms;
 use leat_planner::sql::quote_identifier;
@@ -11,6 +12,7 @@ use leat_sql_runtime::connectors::status::{Description, describe};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::administration::rejection;
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::Method::{Get, Post};
@@ -22,6 +24,7 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new(Get, "/v1/connectors", "listConnectors", "Lists connectors with their status", list),
         Operation::new(Post, "/v1/connectors/{name}/pause", "pauseConnector", "Pauses a connector", pause),
         Operation::new(Post, "/v1/connectors/{name}/resume", "resumeConnector", "Resumes a connector", resume),
+        Operation::new(Get, "/v1/mirrors", "listMirrors", "Compares each mirror with its source", list_mirrors),
     ]
 }
 
@@ -38,6 +41,14 @@ struct ConnectorList {
     connectors: Vec<ConnectorSummary>,
     /// When the reports were collected, by this broker's clock.
     timestamp: i64,
+    /// Whether `GET /v1/mirrors` has some for the caller.
+    has_mirrors: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct MirrorList {
+    /// Sorted by name.
+    mirrors: Vec<MirrorDescription>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -79,7 +90,13 @@ async fn list(call: Call, _: NoParameters, (): ()) -> Result<Json<ConnectorList>
         let visible = all.into_iter().filter(|it| is_connector_visible(auth, &it.connector));
         visible.map(|it| summarize(pipelines, auth, it)).collect()
     });
-    Ok(Json(ConnectorList { connectors, timestamp }))
+    let has_mirrors = with_auth_context(&call, |auth| auth.image.mirrors().next().is_some() && auth.is_admin());
+    Ok(Json(ConnectorList { connectors, timestamp, has_mirrors }))
+}
+
+async fn list_mirrors(call: Call, _: NoParameters, (): ()) -> Result<Json<MirrorList>, Error> {
+    let mirrors = call.admin_service().mirror(call.caller(), MirrorRequest::Describe { name: None }).await;
+    Ok(Json(MirrorList { mirrors: mirrors.map_err(rejection)? }))
 }
 
 fn summarize(pipelines: &Pipelines, auth: AuthContext<'_>, description: Description) -> ConnectorSummary {

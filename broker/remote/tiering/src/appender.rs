@@ -21,9 +21,10 @@ const IN_FLIGHT_BATCHES_MAX: usize = 4096;
 /// The most offsets of one empty batch. A segment spans fewer than 2^31.
 const GAP_OFFSETS_MAX: i64 = 1 << 30;
 
-/// The low byte of a batch's attributes, and its transactional flag (docs/disk.md).
+/// The low byte of a batch's attributes, and two of its flags (docs/disk.md).
 const ATTRIBUTES_LOW_BYTE: usize = 22;
 const TRANSACTIONAL: u8 = 0x10;
+const HAS_DELETE_HORIZON: u8 = 0x40;
 /// Producer id, producer epoch and base sequence. Each is -1 in a batch without a producer.
 const PRODUCER_FIELDS: std::ops::Range<usize> = 43..57;
 
@@ -172,8 +173,17 @@ pub fn gap(start: i64, end: i64) -> std::result::Result<BytesMut, BatchError> {
 /// A copy of a checked batch without its producer and transaction: this cluster may have given the
 /// producer id to another client.
 pub fn without_producer(header: &BatchHeader, batch: &[u8]) -> BytesMut {
+    without_flags(header, batch, TRANSACTIONAL)
+}
+
+/// Likewise for a batch of another cluster, whose tombstones get the whole `delete.retention.ms` here.
+pub fn without_producer_and_horizon(header: &BatchHeader, batch: &[u8]) -> BytesMut {
+    without_flags(header, batch, TRANSACTIONAL | HAS_DELETE_HORIZON)
+}
+
+fn without_flags(header: &BatchHeader, batch: &[u8], flags: u8) -> BytesMut {
     let mut batch = BytesMut::from(batch);
-    batch[ATTRIBUTES_LOW_BYTE] &= !TRANSACTIONAL;
+    batch[ATTRIBUTES_LOW_BYTE] &= !flags;
     batch[PRODUCER_FIELDS].fill(0xFF);
     // This recomputes the checksum.
     records::set_max_timestamp(&mut batch, header.max_timestamp);

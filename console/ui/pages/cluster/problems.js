@@ -32,7 +32,7 @@ function sinceLabel(since, now) {
 /** @type {(problem: Problem, now: number) => HTMLElement} */
 function problemAlert({ kind, severity, summary, detail, since, remedy, command, topics }, now) {
   const links = topics.flatMap((topic, index) => [index > 0 && ", ", topicLink(topic)]);
-  const page = kind.endsWith("_pipelines") ? "pipelines" : /connector|_wal$/.test(kind) && "connectors";
+  const page = kind.endsWith("_pipelines") ? "pipelines" : /connector|mirror|_wal$/.test(kind) && "connectors";
   const link = page && [" ", h("a", { href: `#/${page}` }, `Go to ${page}`)];
   const element = alert(
     TONES[severity],

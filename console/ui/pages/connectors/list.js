@@ -12,6 +12,7 @@ import { formatBytes, formatCount, formatRate } from "../../lib/format.js";
 import { href } from "../../lib/router.js";
 import { session } from "../../lib/session.js";
 import { Rate } from "../pipelines/rates.js";
+import { mirrorsCard } from "./mirrors.js";
 
 /**
  * @typedef {Record<"id" | "name" | "kind" | "state", string>
@@ -102,6 +103,8 @@ function toggle({ name, state, error, can_alter }, refresh) {
 export default function render({ root, signal }) {
   /** @type {Map<string, Rate>} */
   let rates = new Map();
+  /** @type {HTMLElement | undefined} */
+  let mirrors;
   /** @type {import("../../components/table.js").Column<Row>} */
   const actions = {
     id: "actions",
@@ -125,14 +128,15 @@ export default function render({ root, signal }) {
     signal,
     interval: 2000,
     load: (signal) => api.get("/v1/connectors", { signal }),
-    /** @param {{connectors: Connector[], timestamp: number}} response */
-    render({ connectors, timestamp }) {
+    /** @param {{connectors: Connector[], timestamp: number, has_mirrors: boolean}} response */
+    render({ connectors, timestamp, has_mirrors }) {
+      if (has_mirrors) mirrors ??= mirrorsCard(signal);
       const rows = connectors.map((it) => ({
         ...it,
         rate: (rates.get(it.id) ?? new Rate()).add(timestamp, it.rows, `${it.broker}`),
       }));
       rates = new Map(rows.map((row) => [row.id, row.rate]));
-      return [rows.flatMap(messages), list.update(rows)];
+      return [rows.flatMap(messages), list.update(rows), mirrors];
     },
   });
   const create =

@@ -70,6 +70,7 @@ SECTIONS = {
     "lookups": Definition("Lookups by key", tables.lookups, environment="postgresql"),
     "connectors": Definition("PostgreSQL connectors", tables.connectors, environment="connectors"),
     "snapshot": Definition("A connector's snapshot", tables.snapshot, environment="connectors"),
+    "mirror": Definition("Mirroring", tables.mirror),
     "restart": Definition("A restart", tables.restart),
     "heavy-sql": Definition("Produce beside heavy SQL", tables.heavy_sql),
     "scrubber": Definition("The scrubber", tables.scrubber),

@@ -9,7 +9,7 @@ from typing import Any
 
 from .. import apache_kafka
 from ..java import kafka_classpath
-from ..leat import CommandError, run_leat
+from ..leat import CommandError, Leat, run_leat
 from ..ports import free_port
 from ..wait import TIMEOUT_S, wait_until
 from ..workspace import ROOT
@@ -314,3 +314,58 @@ def test_refusals_name_their_remedy_and_a_dry_run_changes_nothing(rig: Rig) -> N
     assert "no longer" in failure(leat, "mirror", "alter", "m", "--source", rig.brokers().bootstrap)
     leat.sql("CREATE TABLE f (a INT) WITH ('connector'='kafka', 'topic'='f', 'format'='json', 'properties.bootstrap.servers'='kafka:9092')")
     assert "leat mirror create NAME --source kafka:9092" in str(leat.notices), leat.notices
+
+
+def test_a_group_that_is_reset_during_a_pause_or_deleted_here_is_copied_again(rig: Rig) -> None:
+    source = rig.brokers()
+    leat = create(rig, source)
+    commit(source, "g", 9)
+    wait_until("the offset is copied", lambda: offset(leat, "g") == 9)
+    leat.command("mirror", "pause", "m")
+    commit(source, "g", 2)
+    leat.command("mirror", "resume", "m")
+    wait_until("the reset is copied", lambda: offset(leat, "g") == 2)
+    leat.command("group", "delete", "g")
+    leat.command("mirror", "promote", "m")
+    assert offset(leat, "g") == 2
+
+
+def test_a_version_with_another_id_delays_only_its_topic_and_the_promotion(rig: Rig) -> None:
+    source, leat = rig.brokers(), rig.leat
+    source.command("schema", "register", "tt-value", "-", text='"int"')
+    source.command("topic", "create", "tt", "--partitions", 1)
+    create(rig, source, "--registry", f"http://{source.live.http}")
+    wait_until("the schema is copied", lambda: "tt-value" in leat.command("schema", "list"))
+    source.command("schema", "delete", "tt-value", "--permanent")
+    source.command("schema", "register", "tt-value", "-", text='"long"')
+    source.command("produce", "tt", "--subject", "tt-value", text="5")
+    source.command("produce", "t", text="\0\0\0\0\7 only looks like a schema id\n")
+    wait_equal(source, leat)
+    wait_until(lambda: describe(leat), lambda: "copied anew" in str(describe(leat)["errors"]))
+    assert not records(leat, "tt") and "copied anew" in failure(leat, "mirror", "promote", "m", "--topics", "t")
+    leat.command("schema", "delete", "tt-value", "--permanent")
+    wait_equal(source, leat, "tt")
+
+
+def test_a_source_with_tls_and_scram_needs_only_read_permissions(rig: Rig) -> None:
+    source, leat, file = rig.enter_context(Leat(rig.directory / "source", flags=["--secure"])), rig.leat, rig.directory / "reader.properties"
+
+    def administer(*words: object, text: str = "") -> None:
+        run_leat(*words, "--command-config", rig.directory / "source-secure/client.properties", text=text)
+
+    administer("topic", "create", "t", "--partitions", 1)
+    administer("produce", "t", text="a\nb\n")
+    administer("group", "reset", "g", "--topic", "t", "--to", 1, "--execute")
+    administer("user", "add", "reader", "--write", file)
+    administer("acl", "add", "reader", "--allow", "read", "--topic", "t")
+    create = "mirror", "create", "m", "--source-config", file, "--topics", "t", "--groups", "g"
+    assert "DescribeConfigs" in failure(leat, *create)
+    administer("acl", "add", "reader", "--allow", "describe-configs", "--topic", "t")
+    administer("acl", "add", "reader", "--allow", "describe", "--group", "g")
+    leat.command(*create)
+    assert "--source-config" in failure(leat, "mirror", "alter", "m", "--source", source.bootstrap)
+    leat.restart(1)
+    leat.command("mirror", "promote", "m")
+    assert "2 records equal" in leat.command("mirror", "verify", "m", "--source-config", file) and offset(leat, "g") == 1
+    (password,) = re.findall(r'password="([^"]+)"', file.read_text())
+    assert not any(password.encode() in path.read_bytes() for path in leat.directory.rglob("*") if path.is_file() and path.name != "reserve")

@@ -107,6 +107,10 @@ def live(results: Results) -> Iterator[Table]:
         yield Table("CPU us per row", [results.row("a live window", peer, "leat", "cpu_us_per_row")], title)
 
 
+def mirror(results: Results) -> Iterator[Table]:
+    yield Table("CPU s/GB", [results.row("a backlog", "kafka", "leat", "cpu_s_per_gb")], f"MirrorMaker 2 of {results.title('kafka')}")
+
+
 def history(results: Results) -> Iterator[Table]:
     def rows(first: str, second: str) -> list[Row]:
         return [results.row(query, first, second, "cpu_ms") for query in results.figures]
