@@ -10,6 +10,7 @@ use leat_metadata::{Image, MIRROR_LEVEL, MirrorError, Topic};
 use leat_sql_runtime::Pipelines;
 
 use crate::error::{Error, Result};
+use crate::follower::{DIVERGED_REMEDY, SKIP_REMEDY};
 use crate::link::{self, Link, REGISTRY_URL};
 use crate::patterns::Patterns;
 use crate::{describe, promotion, schemas, topics};
@@ -178,7 +179,13 @@ async fn create(pipelines: &Arc<Pipelines>, new: NewMirror, dry_run: bool) -> Re
     Ok(description)
 }
 
-/// Pauses or resumes.
+/// The partitions that have stopped for such a reason.
+fn stopped((topic, mirrored): &(&Topic, &MirroredTopic), selects: impl Fn(&str) -> bool) -> Vec<TopicPartition> {
+    let stopped = mirrored.partitions.iter().filter(|(_, it)| !it.stop_reason.is_empty() && selects(&it.stop_reason));
+    stopped.map(|(index, _)| TopicPartition::new(topic.name.clone(), *index)).collect()
+}
+
+/// Pauses or resumes. A partition whose source has other records stays stopped.
 async fn set_state(
     pipelines: &Arc<Pipelines>,
     mirror: &Mirror,
@@ -190,13 +197,11 @@ async fn set_state(
     if mirror.state() == MirrorState::Promoted {
         return Err(Error::new(format!("the mirror {} is promoted, which is final", mirror.name)));
     }
-    let stopped = |(topic, mirrored): &(&Topic, &MirroredTopic)| {
-        let stopped = mirrored.partitions.iter().filter(|(_, it)| resumes && !it.stop_reason.is_empty());
-        Vec::from_iter(stopped.map(|(index, _)| TopicPartition::new(topic.name.clone(), *index)))
-    };
+    let is_retried = |reason: &str| resumes && reason != topics::RECREATED && !reason.ends_with(DIVERGED_REMEDY);
     let mut ends = std::collections::HashMap::new();
     if skips_lost {
-        let partitions = Vec::from_iter(selection.topics.iter().flat_map(stopped));
+        let partitions =
+            Vec::from_iter(selection.topics.iter().flat_map(|it| stopped(it, |reason| reason.ends_with(SKIP_REMEDY))));
         let link = Link::open(pipelines, mirror).await?;
         ends = link.source_offsets(&partitions, OffsetSpec::Latest, IsolationLevel::ReadUncommitted).await?;
     }
@@ -204,7 +209,10 @@ async fn set_state(
         (it.partition, MirroredPartitionUpdate { skips_below: ends.get(&it).copied(), ..topics::stop("") })
     };
     let mut records = Vec::from_iter(
-        selection.topics.iter().map(|it| topics::update(it.0.id, Some(state), stopped(it).into_iter().map(restart))),
+        selection
+            .topics
+            .iter()
+            .map(|it| topics::update(it.0.id, Some(state), stopped(it, is_retried).into_iter().map(restart))),
     );
     let mut next = mirror.clone();
     if selection.is_whole {

@@ -99,14 +99,7 @@ impl GroupCopy {
         if following.is_empty() || mirror.groups.is_empty() {
             return Ok(());
         }
-        // The offsets in a stopped partition may be those of other records.
-        let mut partitions = Vec::new();
-        for (topic, mirrored) in &following {
-            let runs =
-                |it: &TopicPartition| mirrored.partitions.get(&it.partition).is_none_or(|it| it.stop_reason.is_empty());
-            partitions.extend(topics::partitions(&topic.name, topic.partitions.len()).filter(runs));
-        }
-        let names = following.iter().map(|(topic, _)| topic.name.clone()).collect();
+        let names = BTreeSet::from_iter(following.iter().map(|(topic, _)| topic.name.clone()));
         let listed = list(link, &mirror).await?;
         let (groups, listed) = (
             source_offsets(link, &mirror, &listed, &names).await?,
@@ -115,6 +108,19 @@ impl GroupCopy {
         self.written.retain(|name, _| listed.contains(name));
         if groups.is_empty() {
             return Ok(());
+        }
+        // The offsets in a recreated topic or a stopped partition may be those of other records.
+        let described = link.source.describe_topics(&Vec::from_iter(names.iter().map(|it| &**it))).await;
+        let ids = HashMap::<_, _>::from_iter(
+            described.map_err(Error::of_source)?.into_iter().flatten().map(|it| (it.name, it.id)),
+        );
+        let mut partitions = Vec::new();
+        for (topic, mirrored) in &following {
+            let is_same = ids.get(&topic.name).is_some_and(|id| topics::is_same(mirrored, *id));
+            let runs = |it: &TopicPartition| {
+                is_same && mirrored.partitions.get(&it.partition).is_none_or(|it| it.stop_reason.is_empty())
+            };
+            partitions.extend(topics::partitions(&topic.name, topic.partitions.len()).filter(runs));
         }
         let (ends, here) = (
             link::target_ends(&link.target, &partitions).await?,

@@ -22,8 +22,8 @@ const PROMOTE_INTERVAL: Duration = Duration::from_secs(1);
 /// Copy topics, group offsets and schemas from Kafka or another Leat cluster, with the same offsets
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = "\
-The source's brokers must be in leat.connector.allowed.hosts of all brokers here.
-A mirror only reads its source. Its topics refuse producers until they are promoted.
+The source's brokers must be in leat.connector.allowed.hosts of all brokers.
+A mirror only reads its source. Its topics refuse producers until promotion.
 
 Examples:
   leat mirror create old --source kafka:9092 --topics 'shop.*' --groups '.*'
@@ -32,21 +32,29 @@ Examples:
   leat mirror promote old")]
 pub(crate) enum Command {
     /// Follow the topics and groups of another cluster
+    #[command(after_help = "Example:\n  leat mirror create old --source kafka:9092 --topics 'shop.*' --groups '.*'")]
     Create(CreateArgs),
     /// Show the lag, the stopped partitions and what is not copied
+    #[command(after_help = "Example:\n  leat mirror describe old")]
     Describe(DescribeArgs),
     Verify(verify::Args),
     /// Change the source's addresses, its credentials, or the throttle
+    #[command(after_help = "Example:\n  leat mirror alter old --throttle 50000000")]
     Alter(AlterArgs),
     /// Stop copying for now
+    #[command(after_help = "Example:\n  leat mirror pause old")]
     Pause(TopicArgs),
     /// Continue copying, and retry stopped partitions
+    #[command(after_help = "Example:\n  leat mirror resume old --topics orders")]
     Resume(ResumeArgs),
     /// Make topics writable, once nothing is missing. Stop the source's producers and consumers first
+    #[command(after_help = "Example:\n  leat mirror promote old --wait 300")]
     Promote(PromoteArgs),
     /// Make topics writable at once, without the source. What is not copied is lost
+    #[command(after_help = "Example:\n  leat mirror failover old")]
     Failover(TopicArgs),
     /// Remove a mirror whose topics are promoted or deleted
+    #[command(after_help = "Example:\n  leat mirror delete old")]
     Delete(MirrorArgs),
 }
 

@@ -21,6 +21,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Compare the records of both sides, as far as they are copied. This command connects to the source itself
 #[derive(Debug, clap::Args)]
 #[group(id = "VerifyArgs")]
+#[command(after_help = "Example:\n  leat mirror verify old --source-config kafka.properties")]
 pub(crate) struct Args {
     /// The name of the mirror
     name: String,
@@ -55,6 +56,12 @@ pub(super) async fn run(args: Args) -> Result<()> {
         return Err(Error::NotFound(format!("the mirror {} has no such topic", mirror.name)));
     }
     for topic in topics {
+        // The broker has no lag for a topic that the source has deleted or replaced.
+        if topic.lag.is_none() && (mirror.errors.is_empty() || !topic.stop_reasons.is_empty()) {
+            report!("{} is no longer at the source", topic.name);
+            differences += u64::from(topic.partitions.unsigned_abs());
+            continue;
+        }
         let configs = admin
             .describe_configs(&[ConfigResource::topic(topic.name.as_str())])
             .await?
@@ -68,18 +75,16 @@ pub(super) async fn run(args: Args) -> Result<()> {
         for index in 0..topic.partitions {
             let partition = TopicPartition::new(topic.name.as_str(), index);
             let sides = [&source, &copy];
-            let comparison = if is_compacted {
-                compare_keys(sides, &partition).await
-            } else {
-                compare_records(sides, &partition).await
-            };
-            match comparison.context(&partition)? {
-                Ok(equal) => count += equal,
-                Err(offset) => {
-                    report!("{partition} differs from the source at offset {offset}");
-                    differences += 1;
+            let comparison = compare(sides, &partition, is_compacted, topic.state == "promoted").await;
+            match (comparison.context(&partition)?, topic.stop_reasons.get(&index)) {
+                (Ok(equal), None) => {
+                    count += equal;
+                    continue;
                 }
+                (Ok(_), Some(reason)) => report!("{partition} has stopped: {reason}"),
+                (Err(offset), _) => report!("{partition} differs from the source at offset {offset}"),
             }
+            differences += 1;
         }
         if differences == known_differences {
             let (count, lag) =
@@ -97,6 +102,21 @@ pub(super) async fn run(args: Args) -> Result<()> {
 
 /// The number of equal records or keys, or the offset of a difference.
 type Comparison = std::result::Result<u64, i64>;
+
+async fn compare(
+    sides: [&Consumer; 2],
+    partition: &TopicPartition,
+    is_compacted: bool,
+    is_promoted: bool,
+) -> Result<Comparison> {
+    let comparison =
+        if is_compacted { compare_keys(sides, partition).await? } else { compare_records(sides, partition).await? };
+    // In this order, the copy is ahead only if the source has lost records.
+    let partitions = std::slice::from_ref(partition);
+    let copy_end = sides[1].end_offsets(partitions).await?[partition];
+    let source_end = sides[0].end_offsets(partitions).await?[partition];
+    Ok(comparison.and_then(|count| if copy_end > source_end && !is_promoted { Err(source_end) } else { Ok(count) }))
+}
 
 /// The offsets that both sides have.
 async fn common_range(sides: [&Consumer; 2], partition: &TopicPartition) -> Result<Range<i64>> {

@@ -178,6 +178,7 @@ def test_a_source_that_has_lost_its_tail_stops_the_partition(rig: Rig) -> None:
     shutil.rmtree(log)
     shutil.move(rig.directory / "earlier", log)
     kafka.start()
+    assert "at offset 10" in failure(leat, "mirror", "verify", "m")
     produce(kafka, "t", range(100, 130))
     leat.command("mirror", "resume", "m")
     wait_stopped(leat, "truncated")
@@ -219,6 +220,30 @@ def test_expired_records_and_a_recreated_topic_stop_the_copy(rig: Rig) -> None:
     assert len(records(leat, "t")) == 15
     leat.command("topic", "delete", "t")
     wait_equal(source, leat)
+
+
+def test_a_deleted_and_a_recreated_topic_affect_no_other_topic_and_no_group(rig: Rig) -> None:
+    source = rig.brokers()
+    source.command("topic", "create", "t-deleted", "t-trimmed", "--partitions", 1)
+    leat = create(rig, source)
+    commit(source, "g", 2)
+    wait_until("the offset is copied", lambda: offset(leat, "g") == 2)
+    wait_equal(source, leat)
+    leat.stop(1)
+    source.command("topic", "delete", "t", "t-deleted")
+    source.command("topic", "create", "t", "--partitions", 1)
+    for topic in "t", "t-trimmed":
+        produce(source, topic, range(100, 120))
+    java("trim", source, "t-trimmed", 15)
+    commit(source, "g", 7)
+    leat.start(1)
+    wait_until(lambda: describe(leat), lambda: all(topic["state"] == "stopped" for topic in describe(leat)["topics"]))
+    assert "t-trimmed-0 has stopped" in failure(leat, "mirror", "verify", "m", "--topics", "t-trimmed")
+    assert "created it again" in leat.command("mirror", "resume", "m", "--skip-lost")
+    source.command("group", "reset", "later", "--topic", "t-trimmed", "--to", 16, "--execute")
+    wait_until("another group is copied", lambda: offset(leat, "later") == 16)
+    assert offset(leat, "g") == 2
+    assert "t-deleted is no longer at the source" in failure(leat, "mirror", "verify", "m")
 
 
 def test_a_future_start_copies_no_history_and_later_topics_are_whole(rig: Rig) -> None:

@@ -1,11 +1,13 @@
 //! Futures of an admin client: a change is applied fully or not at all, and the next call works.
 
-use leat_client::cluster_api::Change;
+use std::time::Duration;
+
+use leat_client::cluster_api::{Change, MirrorRequest};
 use leat_client::{
     Acl, AclFilter, AclOperation, AclResource, Admin, CommittedOffset, ConfigOperation, ConfigResource,
     DelegationToken, Election, Error, ErrorCode, FeatureUpdate, IsolationLevel, MemberName, NewDelegationToken,
     NewPartitions, NewTopic, OffsetSpec, QuotaChange, QuotaEntity, QuotaFilter, ResourceKind, ScramChange,
-    ScramMechanism, TopicPartition, TransactionFilter, Uuid,
+    ScramMechanism, TopicPartition, TransactionFilter, Uuid, raw,
 };
 use leat_tests::wait::wait_until_async;
 
@@ -51,6 +53,9 @@ cases! {
     Admin::check_restart => check_restart,
     Admin::plan_change => plan_change,
     Admin::execute_change => execute_change,
+    Admin::mirror => mirror,
+    Fetcher::fetch => raw_fetch,
+    Fetcher::epoch_ends => epoch_ends,
     Admin::start_backup => start_backup,
     Admin::start_partial_backup => start_partial_backup,
     Admin::start_backup_verification => start_backup_verification,
@@ -285,6 +290,52 @@ async fn check_restart(bootstrap: String) {
     let broker = admin(&bootstrap).await.describe_cluster().await.unwrap().brokers[0].id;
     let check = if_supported(check_query(&bootstrap, async |admin| admin.check_restart(broker).await).await);
     assert!(check.is_none_or(|check| check.broker == broker));
+}
+
+async fn mirror(bootstrap: String) {
+    let request = MirrorRequest::Describe { name: None };
+    let mirrors = if_supported(check_query(&bootstrap, async |admin| admin.mirror(&request).await).await);
+    assert!(mirrors.is_none_or(|mirrors| mirrors.is_empty()));
+}
+
+/// A partition with 100 records, and its leader.
+async fn raw_partition(bootstrap: &str, admin: &Admin) -> (TopicPartition, raw::Leader) {
+    let partition = first(&filled_topic(bootstrap).await);
+    raw::track(admin, [partition.topic.clone()].into());
+    wait_until_async("the leader is known", async || raw::leader(admin, &partition).is_some()).await;
+    let leader = raw::leader(admin, &partition).unwrap();
+    (partition, leader)
+}
+
+async fn raw_fetch(bootstrap: String) {
+    let admin = admin(&bootstrap).await;
+    let (partition, leader) = raw_partition(&bootstrap, &admin).await;
+    let wanted = [raw::PartitionFetch {
+        partition: partition.clone(),
+        topic_id: leader.topic_id,
+        offset: 0,
+        leader_epoch: leader.epoch,
+        max_bytes: 1 << 20,
+    }];
+    at_every_point(async |point| {
+        let mut fetcher = raw::Fetcher::new(&admin, leader.node);
+        let result = drop_at(point, fetcher.fetch(&wanted, 1 << 20, Duration::ZERO)).await;
+        assert_eq!(fetcher.fetch(&wanted, 1 << 20, Duration::ZERO).await.unwrap()[&partition].high_watermark, 100);
+        result
+    })
+    .await
+    .unwrap();
+}
+
+async fn epoch_ends(bootstrap: String) {
+    let (partition, leader) = raw_partition(&bootstrap, &admin(&bootstrap).await).await;
+    let asked = [(partition.clone(), leader.epoch, leader.epoch)];
+    let ends = async |admin: &Admin| {
+        // A new client knows no broker yet.
+        admin.describe_cluster().await.unwrap();
+        raw::Fetcher::new(admin, leader.node).epoch_ends(&asked).await.unwrap()
+    };
+    assert_eq!(check_query(&bootstrap, ends).await[&partition].end_offset, 100);
 }
 
 /// The suite's brokers have no object store, so every request about backups is rejected.
