@@ -42,6 +42,24 @@ test("shows why a connector has failed, and resumes and pauses it", async ({ clu
   }
 });
 
+test("shows the lag of mirrored topics, and why one has stopped", async ({ open }) => {
+  const topics = [
+    { name: "orders", state: "following", lag: 42, stop_reasons: {} },
+    { name: "refunds", state: "stopped", lag: null, stop_reasons: { 0: "<b>truncated</b>", 1: "<b>truncated</b>" } },
+  ];
+  const mirrors = [{ name: "old", source: "kafka:9092", topics, errors: [], warnings: [] }];
+  const page = await open("#/connectors");
+  await page.route("**/v1/mirrors", (route) => route.fulfill({ json: { mirrors } }));
+  await page.route("**/v1/connectors", (route) =>
+    route.fulfill({ json: { connectors: [], timestamp: 0, has_mirrors: true } }),
+  );
+  await page.reload();
+  const row = (name) => page.getByRole("row").filter({ hasText: name });
+  await row("orders").getByText("42", { exact: true }).waitFor();
+  await row("refunds").getByText("Stopped").waitFor();
+  assert.equal(await page.getByRole("alert").filter({ hasText: "refunds: <b>truncated</b>" }).count(), 1);
+});
+
 async function checkReader(cluster, page) {
   await page.getByRole("link", { name: "public_alerts" }).waitFor();
   assert.equal(await page.getByText("private_alerts").count(), 0);

@@ -1,4 +1,4 @@
-"""Runs a single-node Apache Kafka from Maven Central on loopback, as the reference for tests.
+"""Runs a node of Apache Kafka from Maven Central on loopback, as the reference for tests.
 `start` prints bootstrap=HOST:PORT once the broker serves, and leaves it running until `stop`."""
 
 import argparse
@@ -50,8 +50,10 @@ def _serves(port: int) -> bool:
     return False
 
 
-def start(directory: Path, settings: Sequence[str] = (), port: int | None = None, version: str | None = None) -> str:
-    """Returns the bootstrap address. Each setting is KEY=VALUE."""
+def start(
+    directory: Path, settings: Sequence[str] = (), port: int | None = None, version: str | None = None, cluster_id: str | None = None,
+) -> str:
+    """Returns the bootstrap address. Each setting is KEY=VALUE. Nodes with one `cluster_id` can form a cluster."""
     classpath = kafka_classpath(kafka_version=version)
     directory = directory.resolve()
     directory.mkdir(parents=True, exist_ok=True)
@@ -63,7 +65,7 @@ def start(directory: Path, settings: Sequence[str] = (), port: int | None = None
     properties.write_text(defaults + "".join(f"{setting}\n" for setting in settings))
     if not (directory / "data/meta.properties").exists():
         tool = ["java", "-Xmx256M", "-cp", classpath, "kafka.tools.StorageTool"]
-        cluster_id = subprocess.check_output([*tool, "random-uuid"], text=True).strip()
+        cluster_id = cluster_id or subprocess.check_output([*tool, "random-uuid"], text=True).strip()
         run_quietly(*tool, "format", "-t", cluster_id, "-c", properties)
     log = directory / "server.log"
     with open(log, "w") as output:

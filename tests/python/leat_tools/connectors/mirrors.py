@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from .. import apache_kafka
@@ -19,16 +20,27 @@ KAFKA_SETTINGS = ["offsets.topic.num.partitions=1", "transaction.state.log.num.p
 
 
 class Kafka:
-    def __init__(self, rig: Rig) -> None:
-        self.directory, self.port = rig.directory / "kafka", free_port()
-        rig.callback(self.kill)
-        self.bootstrap = self.start()
+    def __init__(self, rig: Rig, count: int = 1) -> None:
+        self.directory = rig.directory / "kafka"
+        self.ports = {node: (free_port(), free_port()) for node in range(1, count + 1)}
+        self.bootstrap = ",".join(f"127.0.0.1:{port}" for port, _ in self.ports.values())
+        for node in self.ports:
+            rig.callback(self.kill, node)
+        # No node serves without a quorum.
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(self.start, self.ports))
 
-    def start(self) -> str:
-        return apache_kafka.start(self.directory, KAFKA_SETTINGS, self.port)
+    def start(self, node: int = 1) -> None:
+        (port, controller), count = self.ports[node], len(self.ports)
+        settings = [
+            *KAFKA_SETTINGS, f"node.id={node}", f"listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}",
+            "controller.quorum.voters=" + ",".join(f"{voter}@127.0.0.1:{ports[1]}" for voter, ports in self.ports.items()),
+            *(f"{name}.replication.factor={count}" for name in ("default", "offsets.topic", "transaction.state.log")),
+        ]
+        apache_kafka.start(self.directory / str(node), settings, port, cluster_id="bWlycm9yZWQtY2x1c3Rlcg")
 
-    def kill(self) -> None:
-        apache_kafka.stop(self.directory, kill=True)
+    def kill(self, node: int = 1) -> None:
+        apache_kafka.stop(self.directory / str(node), kill=True)
 
     def command(self, *words: object, text: str = "") -> str:
         return run_leat(*words, "-b", self.bootstrap, text=text).stdout
@@ -118,22 +130,26 @@ def test_smoke_a_topic_and_its_group_move_with_their_offsets(rig: Rig) -> None:
 
 
 def test_a_java_group_with_lag_moves_from_kafka_through_kills_on_both_sides(rig: Rig) -> None:
-    kafka, leat = Kafka(rig), rig.brokers(3)
+    kafka, leat = Kafka(rig, 3), rig.brokers(3)
     kafka.command("topic", "create", "t", "--partitions", 3)
+    configs = "cleanup.policy=compact", "segment.ms=100", "min.cleanable.dirty.ratio=0.01"
+    kafka.command("topic", "create", "compacted", "--partitions", 3, *(word for config in configs for word in ("--config", config)))
     java("transact", kafka, "t", 0, 100)
     seen = java("consume", kafka, "t", "billing", 40)
-    leat.command("mirror", "create", "m", "--source", kafka.bootstrap, "--topics", "t", "--groups", ".*")
+    leat.command("mirror", "create", "m", "--source", kafka.bootstrap, "--topics", "t|compacted", "--groups", ".*")
     for node in leat.nodes:
+        produce(kafka, "compacted", range(node * 100, node * 100 + 50), keys=7)
         leat.kill(node)
+        kafka.kill(node)
         java("transact", kafka, "t", node * 100, node * 100 + 100)
-        if node == 2:
-            kafka.kill()
-            kafka.start()
+        produce(kafka, "compacted", range(node * 100 + 50, node * 100 + 100), keys=7)
+        kafka.start(node)
         leat.start(node)
     seen += java("consume", kafka, "t", "billing", 115)
     leat.command("mirror", "promote", "m")
     assert records(leat, "t") == records(kafka, "t")
-    assert "400 records equal" in leat.command("mirror", "verify", "m")
+    verified = leat.command("mirror", "verify", "m")
+    assert "400 records equal" in verified and "7 keys equal" in verified, verified
     # The same transactional ids and producer ids collide with nothing that was copied.
     java("transact", leat, "t", 400, 420)
     assert sorted(map(int, seen + java("consume", leat, "t", "billing", 265))) == list(range(420))
@@ -169,7 +185,7 @@ def test_a_source_that_has_lost_its_tail_stops_the_partition(rig: Rig) -> None:
     kafka = Kafka(rig)
     leat = create(rig, kafka)
     wait_equal(kafka, leat)
-    log = kafka.directory / "data/t-0"
+    log = kafka.directory / "1/data/t-0"
     shutil.copytree(log, rig.directory / "earlier")
     produce(kafka, "t", range(10, 20))
     wait_equal(kafka, leat)
