@@ -19,7 +19,8 @@ def wait_problems(leat: Brokers, *expected: str) -> None:
 
 def test_smoke_four_statements_maintain_a_result(rig: Rig) -> None:
     db = rig.db
-    page = PAGE.replace("5432/shop", f"5432/{db.name}").replace("5432", str(db.server.port))
+    section = PAGE.split("\n## From PostgreSQL to PostgreSQL\n")[1].split("\n## ")[0]
+    page = section.replace("5432/shop", f"5432/{db.name}").replace("5432", str(db.server.port))
     setup, broker, statements, changes, result, cleanup = re.findall(r"```\w+\n(.*?)```", page, re.DOTALL)
     db.execute(f"CREATE ROLE app LOGIN REPLICATION PASSWORD 'change-me'; ALTER DATABASE {db.name} OWNER TO app; SET ROLE app; {setup}")
     leat = rig.brokers(settings=dict(re.findall(r"--set (\S+)=(\S+)", broker)))
