@@ -29,6 +29,7 @@ SUBCOMMANDS = {
     "round-trip": ("round_trip.launcher", "send random typed rows from Parquet through each registry format, and back"),
     "debezium": ("debezium.launcher", "compare tables over Debezium's topics with their PostgreSQL database"),
     "connectors": ("connectors.launcher", "test the connectors with PostgreSQL and RabbitMQ"),
+    "iceberg": ("iceberg.launcher", "test the Iceberg sink with pyiceberg, DuckDB, Spark, MinIO and a REST catalog"),
     "engines": ("engines.runner", "compare SQL results with those of Flink SQL and Kafka Streams"),
     "expressions": ("engines.expressions", "evaluate the SQL expression cases with Flink SQL"),
     "python-page": ("python_page", "run the code of docs/python.md"),

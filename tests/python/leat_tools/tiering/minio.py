@@ -17,11 +17,11 @@ BUCKET, KEY, SECRET, REGION = "leat", "testkey", "testsecret", "us-east-1"
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": REGION, "AWS_EC2_METADATA_DISABLED": "true"}
 
 
-def signed_headers(method: str, path: str, port: int, body: bytes = b"") -> dict[str, str]:
+def signed_headers(method: str, path: str, port: int, body: bytes = b"", service: str = "s3") -> dict[str, str]:
     """The headers of a request without a query, by AWS Signature Version 4."""
     now, body_hash = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"), sha256(body).hexdigest()
     headers = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": body_hash, "x-amz-date": now}
-    names, scope = ";".join(headers), f"{now[:8]}/{REGION}/s3/aws4_request"
+    names, scope = ";".join(headers), f"{now[:8]}/{REGION}/{service}/aws4_request"
     lines = "".join(f"{name}:{value}\n" for name, value in headers.items())
     request = "\n".join([method, quote(path), "", lines, names, body_hash])
     key = f"AWS4{SECRET}".encode()
