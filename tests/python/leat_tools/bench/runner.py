@@ -35,6 +35,7 @@ REQUIREMENTS = {
     "tpch": ROOT / "tests/batch/tpch-requirements.txt",
     "postgresql": ROOT / "tests/python/postgresql-requirements.txt",
     "connectors": ROOT / "tests/python/connectors-requirements.txt",
+    "iceberg": ROOT / "tests/python/iceberg-requirements.txt",
 }
 
 
@@ -71,6 +72,7 @@ SECTIONS = {
     "connectors": Definition("PostgreSQL connectors", tables.connectors, environment="connectors"),
     "snapshot": Definition("A connector's snapshot", tables.snapshot, environment="connectors"),
     "mirror": Definition("Mirroring", tables.mirror),
+    "iceberg": Definition("The Iceberg sink", tables.iceberg, environment="iceberg"),
     "restart": Definition("A restart", tables.restart),
     "heavy-sql": Definition("Produce beside heavy SQL", tables.heavy_sql),
     "scrubber": Definition("The scrubber", tables.scrubber),

@@ -42,6 +42,9 @@ class Sizes:
     lookup_s: int = 5
     connector_rows: int = 200_000
     snapshot_rows: int = 10_000_000
+    iceberg_rows: int = 4_000_000
+    iceberg_keys: int = 10_000_000
+    iceberg_commits: int = 2000
     restart_partitions: tuple[int, int] = (1000, 10_000)
     heavy_sql_pairs: int = 7
     # Records of 1 kB that only the scrubber reads, which must take longer than `scrub_s`.
@@ -65,7 +68,7 @@ class Sizes:
             replicated_records=30_000, requests=10_000, latency_s=2, rounds=1, load_rounds=1, pattern_events=(2000, 30_000),
             lookup_rows=2000, lookup_s=1, connector_rows=1000, snapshot_rows=10_000, restart_partitions=(10, 50), heavy_sql_pairs=1,
             cold_records=100_000, scrub_s=2, keyed_partitions=(10,), keyed_warm_up_s=1, keyed_s=2, history_rows=(10_000, 100_000),
-            live_rate=1000, live_s=10)
+            live_rate=1000, live_s=10, iceberg_rows=40_000, iceberg_keys=50_000, iceberg_commits=30)
 
 
 @dataclass

@@ -12,7 +12,7 @@ from .figure import Cell, Figure, combine, geometric_mean, median, ratio
 
 PEERS = {
     "flink": "Flink", "duckdb": "DuckDB", "kafka": "Apache Kafka", "librdkafka": "librdkafka", "postgresql": "PostgreSQL",
-    "debezium": "Debezium", "baseline": "Leat",
+    "debezium": "Debezium", "connect": "Kafka Connect with Iceberg", "baseline": "Leat",
 }
 
 
@@ -109,6 +109,14 @@ def live(results: Results) -> Iterator[Table]:
 
 def mirror(results: Results) -> Iterator[Table]:
     yield Table("CPU s/GB", [results.row("a backlog", "kafka", "leat", "cpu_s_per_gb")], f"MirrorMaker 2 of {results.title('kafka')}")
+
+
+def iceberg(results: Results) -> Iterator[Table]:
+    yield Table("CPU us per row", [results.row("appends", "connect", "leat", "cpu_us_per_row")], results.title("connect"))
+    rows = [Row(phase, results.cell("keys", phase, "peak_mib"), results.cell("keys", phase, "budget_mib")) for phase in ("upserts", "after a restart")]
+    yield Table(f"MiB for {results.sizes['iceberg_keys']:,} keys", rows, "peak anonymous RSS", "`leat.memory.bytes`")
+    row = replace(results.row("small commits", "gradual", "whole", "read_ms"), title=f"a scan in {results.title('duckdb')}")
+    yield Table("ms", [row], f"after {results.sizes['iceberg_commits']:,} commits", "written at once")
 
 
 def history(results: Results) -> Iterator[Table]:
