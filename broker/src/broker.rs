@@ -190,7 +190,7 @@ impl Broker {
         let ineffective = config.ineffective().filter(|key| exposures.iter().all(|logged| logged.key != key.name));
         server.warn_ineffective_keys(ineffective.map(|key| (key, config.value(key).0.unwrap_or_default())));
         let services = Services::new(server.clone(), in_flight_request_bytes);
-        services.pipelines.connectors.install(leat_connector_drivers::drivers());
+        services.pipelines.connectors.install(crate::drivers::all(&config));
         leat_connector_host::add_hold(&services.pipelines);
         let mirrors = MirrorService::install(&services.pipelines);
         let (of_connectors, of_mirrors) =

@@ -23,6 +23,7 @@
 #![forbid(unsafe_code)]
 
 mod broker;
+mod drivers;
 mod peer_requests;
 mod test_broker;
 

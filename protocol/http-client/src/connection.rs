@@ -32,7 +32,12 @@ where
     /// Connects along `route`. A server with TLS requires `tls`.
     #[cfg(feature = "tls")]
     pub async fn open(route: &Route, tls: Option<&TlsConnector>) -> io::Result<Self> {
-        let stream = route.connect().await?;
+        Self::over(route.connect().await?, route, tls).await
+    }
+
+    /// Like [`Connection::open`], on a stream that the caller has connected along `route`.
+    #[cfg(feature = "tls")]
+    pub async fn over(stream: tokio::net::TcpStream, route: &Route, tls: Option<&TlsConnector>) -> io::Result<Self> {
         if !route.origin.is_tls {
             return Self::handshake(stream, Some(route)).await;
         }

@@ -1,7 +1,10 @@
 //! What a sink reads.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use bytes::Bytes;
+use leat_state::Backend;
 use leat_values::value::Value;
 
 use crate::Result;
@@ -70,4 +73,10 @@ pub trait SinkInput {
 
     /// Acknowledges all changes that were returned.
     fn acknowledge_all(&mut self);
+
+    /// Charges the size of the driver's buffers to SQL's memory, and returns how large they may be for now.
+    fn charge_buffers(&mut self, bytes: usize) -> usize;
+
+    /// For state that spills to the broker's disk. It is lost when the run ends.
+    fn state_backend(&self) -> Arc<Backend>;
 }

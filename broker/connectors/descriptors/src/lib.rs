@@ -7,7 +7,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// All connectors that have a driver.
-pub static ALL: &[&Descriptor] = &[&POSTGRES_CDC, &RABBITMQ, &JDBC, &HTTP];
+pub static ALL: &[&Descriptor] = &[&POSTGRES_CDC, &RABBITMQ, &JDBC, &HTTP, &ICEBERG];
 
 pub static POSTGRES_CDC: Descriptor = Descriptor {
     name: "postgres-cdc",
@@ -15,6 +15,8 @@ pub static POSTGRES_CDC: Descriptor = Descriptor {
     system: "PostgreSQL",
     dialect: "postgresql",
     keywords: &["postgres"],
+    feature_level: 5,
+    takes_query: false,
 };
 
 pub static RABBITMQ: Descriptor = Descriptor {
@@ -23,6 +25,8 @@ pub static RABBITMQ: Descriptor = Descriptor {
     system: "RabbitMQ",
     dialect: "standard",
     keywords: &["amqp"],
+    feature_level: 5,
+    takes_query: false,
 };
 
 pub static JDBC: Descriptor = Descriptor {
@@ -31,6 +35,8 @@ pub static JDBC: Descriptor = Descriptor {
     system: "PostgreSQL",
     dialect: "postgresql",
     keywords: &["postgres"],
+    feature_level: 5,
+    takes_query: false,
 };
 
 pub static HTTP: Descriptor = Descriptor {
@@ -39,6 +45,18 @@ pub static HTTP: Descriptor = Descriptor {
     system: "a webhook",
     dialect: "standard",
     keywords: &["http", "webhook"],
+    feature_level: 5,
+    takes_query: false,
+};
+
+pub static ICEBERG: Descriptor = Descriptor {
+    name: "iceberg",
+    role: Role::TableSink,
+    system: "Iceberg",
+    dialect: "standard",
+    keywords: &["iceberg"],
+    feature_level: 6,
+    takes_query: true,
 };
 
 /// A connector. It is stored as its name, so the role and the dialect of a released one never change.
@@ -53,6 +71,10 @@ pub struct Descriptor {
     pub dialect: &'static str,
     /// It is suggested for an unknown name that starts with one of these.
     pub keywords: &'static [&'static str],
+    /// The feature level from which all brokers know it.
+    pub feature_level: u32,
+    /// Whether `CREATE TABLE ... AS` can create it, since it creates its target.
+    pub takes_query: bool,
 }
 
 /// What a connector moves, which determines the topic of its table.

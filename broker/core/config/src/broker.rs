@@ -80,7 +80,7 @@ macro_rules! broker_keys {
                 };
                 // Kubernetes passes a missing label as an empty variable.
                 config.broker_rack.take_if(|rack| rack.trim().is_empty());
-                for value in [&mut config.leat_remote_url, &mut config.leat_remote_endpoint, &mut config.leat_remote_region, &mut config.leat_connector_secret_key] {
+                for value in [&mut config.leat_remote_url, &mut config.leat_remote_endpoint, &mut config.leat_remote_region, &mut config.leat_connector_secret_key, &mut config.leat_iceberg_url, &mut config.leat_iceberg_endpoint, &mut config.leat_iceberg_region] {
                     value.take_if(|text| text.is_empty());
                 }
                 config.check()?;
@@ -632,6 +632,19 @@ broker_keys! {
     leat_broker_tags: Vec<String> = "leat.broker.tags", Kind::Choices(&[SQL_TAG]), None, Some(""), Dynamic,
         "With `sql`, this broker is one of those that hold the [state of pipelines](pipelines.md#restrict-sql).",
         "Without tagged brokers, all brokers hold state.";
+    leat_iceberg_url: Option<String> = "leat.iceberg.url", Kind::Text, None, None, Start,
+        "Where [Iceberg sinks](connectors/iceberg.md) without a catalog keep their tables: a bucket or an existing \
+         directory, written like `leat.remote.url` and apart from it. All brokers must reach the same store.",
+        "Not set: Iceberg sinks need a REST catalog.";
+    leat_iceberg_endpoint: Option<String> = "leat.iceberg.endpoint", Kind::Text, None, None, Start,
+        "Like `leat.remote.endpoint`, for `leat.iceberg.url`.",
+        "Not set: the cloud provider's own.";
+    leat_iceberg_region: Option<String> = "leat.iceberg.region", Kind::Text, None, None, Start,
+        "Like `leat.remote.region`, for `leat.iceberg.url`.",
+        "Not set: `AWS_REGION`, or else us-east-1.";
+    leat_iceberg_options: Option<String> = "leat.iceberg.options", Kind::Password, None, None, Start,
+        "Like `leat.remote.options`, for `leat.iceberg.url`.",
+        "Not set: credentials come from the provider's environment variables, or else from the machine's or the pod's identity.";
     leat_connector_allowed_hosts: AllowedHosts = "leat.connector.allowed.hosts", Kind::List, None, Some(""), Start,
         "The hosts to which [connectors](connectors/README.md) may connect: NAME, `*.DOMAIN`, an IP address, a CIDR \
          range or `*`, each with `:PORT` or for all ports. No wildcard covers a link-local address, and `*.DOMAIN` \

@@ -1,7 +1,7 @@
 //! The location of the object store (`leat.remote.*`), and the rules for a topic's tiering keys.
 //! No error here repeats a URL or an option, since a mistaken one may contain credentials.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use super::error::OverrideError;
@@ -64,6 +64,18 @@ impl FromStr for StoreUrl {
     }
 }
 
+impl StoreUrl {
+    fn contains(&self, other: &StoreUrl) -> bool {
+        match (self, other) {
+            (Self::Directory(path), Self::Directory(other)) => other.starts_with(path),
+            (Self::Bucket { bucket, prefix, .. }, Self::Bucket { bucket: same, prefix: other, .. }) => {
+                bucket == same && Path::new(other).starts_with(prefix)
+            }
+            _ => false,
+        }
+    }
+}
+
 /// Whether `name` is a relative path that stays below its root.
 pub fn is_object_name(name: &str) -> bool {
     !name.contains(char::is_control) && name.split('/').all(|part| !matches!(part, "" | "." | ".."))
@@ -106,14 +118,28 @@ impl Config {
             }
             error
         };
-        if let Some(url) = &self.leat_remote_url {
-            url.parse::<StoreUrl>().map_err(|problem| invalid("leat.remote.url", problem))?;
+        let mut locations = Vec::new();
+        for (store, url, endpoint, options) in [
+            ("remote", &self.leat_remote_url, &self.leat_remote_endpoint, &self.leat_remote_options),
+            ("iceberg", &self.leat_iceberg_url, &self.leat_iceberg_endpoint, &self.leat_iceberg_options),
+        ] {
+            let invalid =
+                |key: &str, problem: &str| invalid(&format!("leat.{store}.{key}"), &problem.replace("remote", store));
+            if let Some(url) = url {
+                locations.push(url.parse::<StoreUrl>().map_err(|problem| invalid("url", problem))?);
+            }
+            if let Some(endpoint) = endpoint {
+                endpoint_host(endpoint).map_err(|problem| invalid("endpoint", problem))?;
+            }
+            if let Some(options) = options {
+                parse_options(options).map_err(|problem| invalid("options", problem))?;
+            }
         }
-        if let Some(endpoint) = &self.leat_remote_endpoint {
-            endpoint_host(endpoint).map_err(|problem| invalid("leat.remote.endpoint", problem))?;
-        }
-        if let Some(options) = &self.leat_remote_options {
-            parse_options(options).map_err(|problem| invalid("leat.remote.options", problem))?;
+        if let [remote, iceberg] = &locations[..]
+            && (remote.contains(iceberg) || iceberg.contains(remote))
+        {
+            let problem = "it overlaps leat.remote.url, whose backups the readers of tables must not see";
+            return Err(invalid("leat.iceberg.url", problem));
         }
         if self.leat_remote_url.is_none() {
             for (name, needs_store) in [

@@ -43,10 +43,17 @@ pub(crate) enum Listing {
     Prefixes,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PutMode {
+    Replace,
+    /// Fails with [`Failure::Exists`] instead.
+    Create,
+}
+
 /// Names have been validated, and prefixes have no trailing slash.
 #[async_trait]
 pub(crate) trait Backend: Send + Sync {
-    async fn put(&self, name: &str, data: Bytes) -> Attempt<()>;
+    async fn put(&self, name: &str, data: Bytes, mode: PutMode) -> Attempt<()>;
     /// Returns fewer bytes if the object ends within the range.
     async fn get(&self, name: &str, range: Option<Range<u64>>) -> Attempt<Bytes>;
     async fn size(&self, name: &str) -> Attempt<u64>;

@@ -11,7 +11,7 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt};
 
-use crate::backend::{self, Attempt, Backend, Listing, Object, Page};
+use crate::backend::{self, Attempt, Backend, Listing, Object, Page, PutMode};
 use crate::error::Failure;
 use crate::http::UNAVAILABLE_CODES;
 use crate::redaction::Redactor;
@@ -67,8 +67,11 @@ impl Bucket {
 
 #[async_trait]
 impl Backend for Bucket {
-    async fn put(&self, name: &str, data: Bytes) -> Attempt<()> {
-        self.client.put(&self.path(name)?, data.into()).await.map(drop).map_err(|error| self.bucket_failure(&error))
+    async fn put(&self, name: &str, data: Bytes, mode: PutMode) -> Attempt<()> {
+        let mode =
+            if mode == PutMode::Create { object_store::PutMode::Create } else { object_store::PutMode::Overwrite };
+        let stored = self.client.put_opts(&self.path(name)?, data.into(), mode.into()).await;
+        stored.map(drop).map_err(|error| self.bucket_failure(&error))
     }
 
     async fn get(&self, name: &str, range: Option<Range<u64>>) -> Attempt<Bytes> {

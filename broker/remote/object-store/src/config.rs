@@ -1,10 +1,13 @@
 //! Which store to use, and how to reach it.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use leat_config::Config;
 use leat_config::remote::{self, StoreUrl};
+use tokio::net::TcpStream;
 
 use crate::{Error, Result};
 
@@ -26,7 +29,12 @@ pub struct StoreConfig {
     pub(crate) options: Vec<(String, String)>,
     pub(crate) timeout: Duration,
     pub(crate) job_retry_period: Duration,
+    pub(crate) dialer: Option<Dialer>,
 }
+
+/// Connects to a host and a port, or returns why not.
+pub(crate) type Dialer = Arc<dyn Fn(String, u16) -> Dialing + Send + Sync>;
+type Dialing = BoxFuture<'static, std::result::Result<TcpStream, String>>;
 
 impl StoreConfig {
     /// The arguments are the values of `leat.remote.url`, `leat.remote.endpoint` and
@@ -47,6 +55,7 @@ impl StoreConfig {
             options: Vec::new(),
             timeout: DEFAULT_TIMEOUT,
             job_retry_period: DEFAULT_JOB_RETRY_PERIOD,
+            dialer: None,
         })
     }
 
@@ -57,6 +66,28 @@ impl StoreConfig {
             .with_options(config.leat_remote_options.as_deref().unwrap_or_default())?;
         let store = Self { job_retry_period: Duration::from_millis(config.leat_backup_retry_timeout_ms), ..store };
         Ok(Some(store.with_timeout(Duration::from_millis(config.leat_remote_timeout_ms))))
+    }
+
+    /// The store of Iceberg tables; `None` if `leat.iceberg.url` is not set.
+    pub fn for_iceberg(config: &Config) -> Result<Option<Self>> {
+        let Some(url) = &config.leat_iceberg_url else { return Ok(None) };
+        let store = Self::new(url, config.leat_iceberg_endpoint.as_deref(), config.leat_iceberg_region.as_deref())?;
+        store.with_options(config.leat_iceberg_options.as_deref().unwrap_or_default()).map(Some)
+    }
+
+    /// Replaces the options, and the credentials of the environment.
+    #[must_use]
+    pub fn with_s3_key(mut self, id: &str, secret: &str, session_token: Option<&str>) -> Self {
+        let options = [("aws_access_key_id", id), ("aws_secret_access_key", secret)].into_iter();
+        let options = options.chain(session_token.map(|token| ("aws_session_token", token)));
+        self.options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        self
+    }
+
+    /// Opens all connections with `dialer`, which can refuse an address.
+    #[must_use]
+    pub fn with_dialer(self, dialer: impl Fn(String, u16) -> Dialing + Send + Sync + 'static) -> Self {
+        Self { dialer: Some(Arc::new(dialer)), ..self }
     }
 
     /// Sets the options, written as in `leat.remote.options`.

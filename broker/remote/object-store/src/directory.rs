@@ -18,7 +18,7 @@ use rustix::fs::{Advice, fadvise};
 use rustix::io::Errno;
 use tokio::sync::Semaphore;
 
-use crate::backend::{self, Attempt, Backend, LISTED_OBJECTS_MAX, Listing, OBJECT_BYTES_MAX, Object, Page};
+use crate::backend::{self, Attempt, Backend, LISTED_OBJECTS_MAX, Listing, OBJECT_BYTES_MAX, Object, Page, PutMode};
 use crate::error::Failure;
 use crate::executor::BLOCKING_THREADS_MAX;
 
@@ -68,6 +68,7 @@ impl Directory {
             }
             outcome.map_err(|error| match error.kind() {
                 ErrorKind::NotFound => Failure::NotFound,
+                ErrorKind::AlreadyExists => Failure::Exists,
                 ErrorKind::PermissionDenied => {
                     Failure::Permanent(format!("{error}; give this user access to {}", root.display()))
                 }
@@ -98,10 +99,10 @@ impl Directory {
 
 #[async_trait]
 impl Backend for Directory {
-    async fn put(&self, name: &str, data: Bytes) -> Attempt<()> {
+    async fn put(&self, name: &str, data: Bytes, mode: PutMode) -> Attempt<()> {
         let name = name.to_owned();
         let steps = data.len() as u64 >> 20;
-        self.run(steps, move |root| publish(root, &name, |temporary| write(temporary, &data))).await
+        self.run(steps, move |root| publish(root, &name, mode, |temporary| write(temporary, &data))).await
     }
 
     async fn get(&self, name: &str, range: Option<Range<u64>>) -> Attempt<Bytes> {
@@ -145,7 +146,10 @@ impl Backend for Directory {
     async fn copy(&self, from: &str, to: &str) -> Attempt<()> {
         let steps = self.size(from).await? >> 20;
         let (from, to) = (from.to_owned(), to.to_owned());
-        self.run(steps, move |root| publish(root, &to, |temporary| link(&root.join(&from), temporary))).await
+        self.run(steps, move |root| {
+            publish(root, &to, PutMode::Replace, |temporary| link(&root.join(&from), temporary))
+        })
+        .await
     }
 }
 
@@ -155,7 +159,7 @@ fn parents(root: &Path, name: &str) -> Vec<PathBuf> {
 }
 
 /// Lets `create` write a temporary file, and renames it to `name` durably.
-fn publish(root: &Path, name: &str, create: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
+fn publish(root: &Path, name: &str, mode: PutMode, create: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
     let (path, parents) = (root.join(name), parents(root, name));
     let temporary = path.with_file_name(format!("{TEMPORARY_PREFIX}{:016x}", rand::random::<u64>()));
     let create_directory = |directory| match fs::create_dir(directory) {
@@ -169,7 +173,10 @@ fn publish(root: &Path, name: &str, create: impl Fn(&Path) -> io::Result<()>) ->
             break;
         }
     }
-    let outcome = outcome.and_then(|()| fs::rename(&temporary, &path));
+    let outcome = outcome.and_then(|()| match mode {
+        PutMode::Replace => fs::rename(&temporary, &path),
+        PutMode::Create => fs::hard_link(&temporary, &path),
+    });
     // Also after a success: renaming a link onto another link to the same file does nothing.
     let _ = fs::remove_file(&temporary);
     if outcome.is_err() {

@@ -51,6 +51,8 @@ impl Error {
 pub(crate) enum Failure {
     #[error("no such object")]
     NotFound,
+    #[error("the object exists")]
+    Exists,
     /// The server has responded that it is overloaded or has failed.
     #[error("{0}")]
     Unavailable(String),
@@ -75,7 +77,7 @@ impl Failure {
         match self {
             Self::Unavailable(_) | Self::Transient(_) | Self::Inaccessible(_) => RequestErrorKind::Outage,
             Self::Media(_) => RequestErrorKind::Media,
-            Self::NotFound | Self::Unexpected(_) | Self::Permanent(_) => RequestErrorKind::Other,
+            Self::NotFound | Self::Exists | Self::Unexpected(_) | Self::Permanent(_) => RequestErrorKind::Other,
         }
     }
 }

@@ -8,7 +8,7 @@
 //! backend     one attempt of a request ──► directory
 //!                                      └─► bucket ──► the object_store crate (provider, redaction) ──► http
 //! config      which store, and how to reach it        layout         the names of Leat's objects
-//! owner       the marker, which guards all deletions
+//! owner       the marker, which guards deletions         external       a store without one
 //! ```
 
 #![forbid(unsafe_code)]
@@ -19,6 +19,7 @@ mod config;
 mod directory;
 mod error;
 mod executor;
+mod external;
 mod http;
 pub mod layout;
 mod metrics;
@@ -32,5 +33,6 @@ mod store;
 pub use backend::{OBJECT_BYTES_MAX, Object};
 pub use config::StoreConfig;
 pub use error::{Error, RequestErrorKind, Result};
+pub use external::ExternalStore;
 pub use owner::{Claim, ClaimError, Generation};
 pub use store::{Store, StoreFuture};

@@ -1,5 +1,5 @@
 //! The marker that identifies a cluster's store and its owner (docs/internals/tiering.md). The only
-//! way to delete an object is [`Store::delete`], which first compares the marker with a [`Claim`].
+//! way to delete its objects is [`Store::delete`], which first compares the marker with a [`Claim`].
 
 use crate::{Error, Result, Store, layout};
 

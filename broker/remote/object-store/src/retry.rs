@@ -44,7 +44,11 @@ impl JobRetries {
         let is_outage = match failure {
             Failure::Unavailable(_) => true,
             Failure::Transient(_) | Failure::Inaccessible(_) => self.was_reached.load(Ordering::Relaxed),
-            Failure::NotFound | Failure::Unexpected(_) | Failure::Permanent(_) | Failure::Media(_) => false,
+            Failure::NotFound
+            | Failure::Exists
+            | Failure::Unexpected(_)
+            | Failure::Permanent(_)
+            | Failure::Media(_) => false,
         };
         let is_late = elapsed >= self.period;
         is_outage && !self.has_timed_out.fetch_or(is_late, Ordering::Relaxed) && !is_late

@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use leat_config::remote::{Provider, StoreUrl, is_object_name};
 use parking_lot::Mutex;
 use prometheus::proto::MetricFamily;
 
 use crate::backend::{
-    Attempt, Backend, LISTED_OBJECTS_MAX, Listing, OBJECT_BYTES_MAX, Object, Page, too_large, too_many_objects,
+    Attempt, Backend, LISTED_OBJECTS_MAX, Listing, OBJECT_BYTES_MAX, Object, Page, PutMode, too_large, too_many_objects,
 };
 use crate::bucket::Bucket;
 use crate::directory::Directory;
@@ -124,6 +125,16 @@ impl Store {
 
     /// Creates or replaces an object, atomically and durably.
     pub fn put(&self, name: &str, data: Bytes) -> StoreFuture<()> {
+        Box::pin(self.write(name, data, PutMode::Replace).map_ok(drop))
+    }
+
+    /// Like [`Self::put`], but returns false if the object exists. It can do so for its own object,
+    /// after a lost response. Some servers ignore the condition.
+    pub fn create(&self, name: &str, data: Bytes) -> StoreFuture<bool> {
+        self.write(name, data, PutMode::Create)
+    }
+
+    fn write(&self, name: &str, data: Bytes, mode: PutMode) -> StoreFuture<bool> {
         let metrics = self.shared.metrics.clone();
         self.request(Operation::Put, name, move |backend, name| {
             let (data, metrics) = (data.clone(), metrics.clone());
@@ -132,9 +143,12 @@ impl Store {
                 if size as u64 > OBJECT_BYTES_MAX {
                     return Err(too_large(size as u64));
                 }
-                backend.put(name, data).await?;
+                match backend.put(name, data, mode).await {
+                    Err(Failure::Exists) if mode == PutMode::Create => return Ok(false),
+                    outcome => outcome?,
+                }
                 metrics.add_bytes(Operation::Put, size);
-                Ok(())
+                Ok(true)
             })
         })
     }
@@ -225,7 +239,7 @@ impl Store {
         &self.shared.failed_deletion
     }
 
-    /// Only for [`Store::delete`].
+    /// Only for [`Store::delete`], and for a store without an owner.
     pub(crate) fn delete_unchecked(&self, names: Vec<String>) -> StoreFuture<()> {
         let store = self.clone();
         Box::pin(async move {

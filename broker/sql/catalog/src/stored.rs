@@ -36,6 +36,10 @@ pub fn recompile(text: &str, settings: &Overrides, definitions: &compile::Catalo
     let mut parsed = sql::parse_with(text, &types_of(settings))?.into_iter().next().ok_or(CatalogError::EmptyText)?;
     if let sql::StatementKind::CreateAs(create) = &mut parsed.kind {
         (create.or_replace, create.if_not_exists) = (true, false);
+        // Only a release that ignored the connector has stored such a statement.
+        if let Some(settings) = create.sink_settings.take() {
+            (create.settings, create.is_materialized_view) = (settings, false);
+        }
     }
     Ok(compile::compile(&parsed, definitions, &Session::from_settings(settings.clone()))?.action)
 }

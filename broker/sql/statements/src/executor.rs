@@ -12,7 +12,7 @@ use leat_config::Overrides;
 use leat_metadata::{ErrorKind, VIEW_SETTING};
 use leat_planner::compile::{self, Action, SchemaNeed};
 use leat_planner::notice::{Code, Notice};
-use leat_planner::sql::{self, Identifier, ObjectKind, Show, Statement, StatementKind};
+use leat_planner::sql::{self, CreateAs, Identifier, ObjectKind, Show, Statement, StatementKind};
 use leat_sql_runtime::{Catalog, Pipelines};
 
 use super::action::execute;
@@ -51,6 +51,9 @@ pub(super) async fn execute_statements(
         match &statement.kind {
             StatementKind::Rename { name, to } => boxed(executor.rename(name, to)).await?,
             StatementKind::Drop { cascades: true, .. } => boxed(executor.drop_with_readers(statement)).await?,
+            StatementKind::CreateAs(create) if create.sink_settings.is_some() => {
+                boxed(executor.create_sink(statement, create)).await?;
+            }
             _ => executor.run(statement, plan.take(), refusals.get(&index)).await?,
         }
         plan = None;
@@ -177,6 +180,25 @@ impl Executor<'_> {
                 .await?;
         }
         boxed(self.run(statement, None, None)).await
+    }
+
+    /// Creates a sink and its pipeline, or neither.
+    async fn create_sink(&mut self, statement: &Statement, create: &CreateAs) -> Result<(), ScriptError> {
+        connectors::query::check(create)?;
+        let plan = boxed(prepare(self.context(&self.settings), self.catalog(), statement, None, false)).await?;
+        self.authorizer.check(&plan.catalog, &plan.compiled.action)?;
+        let Action::Create { definition, already_exists: false, .. } = &plan.compiled.action else {
+            return self.out.send(Event::Done(format!("{} already exists.", create.name.text))).await;
+        };
+        let expansion = connectors::query::expand(self.context(&self.settings), self.catalog(), statement, create, definition);
+        let [declaration, insertion, removal] = boxed(expansion).await?;
+        boxed(self.run(&declaration, None, None)).await?;
+        let outcome = boxed(self.run(&insertion, None, None)).await;
+        if outcome.is_err() {
+            // If this fails too, the pipeline exists or the first error is the cause.
+            _ = boxed(self.run(&removal, None, None)).await;
+        }
+        outcome
     }
 
     /// The current definitions that the client may see.

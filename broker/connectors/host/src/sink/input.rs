@@ -1,12 +1,14 @@
 //! Reads the committed records of a sink's topic. It never skips one without an error or a warning.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leat_client::{ConsumerRecord, Start, TopicPartition};
 use leat_connector_api::{Change, Error, Position, Reporter, Result, SinkInput, Table};
 use leat_sql_runtime::account::Reservation;
+use leat_state::Backend;
 
 use super::cut::Cuts;
 use super::progress::{Progress, next_offset, set_position};
@@ -17,6 +19,7 @@ use crate::key_set::KeySet;
 use crate::task::Task;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
+const DRIVER_BUFFER_BYTES_MIN: u64 = 2 << 20;
 
 pub(super) struct Input<'a> {
     task: &'a Task,
@@ -28,6 +31,7 @@ pub(super) struct Input<'a> {
     changes: VecDeque<Change>,
     rejections: RejectionIndex,
     reservation: Reservation,
+    driver_buffers: Reservation,
     /// The end offsets at the last seek, or of the current cut, that the consumer has not reached.
     unread_ends: Vec<(TopicPartition, i64)>,
     cuts: Option<Cuts<'a>>,
@@ -58,6 +62,7 @@ impl<'a> Input<'a> {
             changes: VecDeque::new(),
             rejections: RejectionIndex::default(),
             reservation: task.account.reservation(),
+            driver_buffers: task.account.reservation(),
             unread_ends: Vec::new(),
             cuts: applies_cuts.then(|| Cuts::new(task, progress, table.id)),
             is_reading_cut: false,
@@ -287,5 +292,17 @@ impl SinkInput for Input<'_> {
     fn acknowledge_all(&mut self) {
         let (positions, count) = std::mem::take(&mut self.returned);
         self.progress.acknowledge(positions.iter(), count);
+    }
+
+    fn charge_buffers(&mut self, bytes: usize) -> usize {
+        self.driver_buffers.set(bytes as u64);
+        // Several sinks leave half of the pool to others.
+        let (pool, limit) = (self.task.account.pool(), self.task.account.pool().limit_bytes());
+        (bytes as u64 + pool.free_bytes()).saturating_sub(limit / 2).min(limit / 4).max(DRIVER_BUFFER_BYTES_MIN)
+            as usize
+    }
+
+    fn state_backend(&self) -> Arc<Backend> {
+        self.task.pipelines.backend.clone()
     }
 }

@@ -14,6 +14,7 @@ use tokio_rustls::TlsConnector;
 
 use super::upload::Upload;
 use crate::backend::Attempt;
+use crate::config::Dialer;
 use crate::error::Failure;
 use crate::{Error, Result};
 
@@ -67,13 +68,14 @@ struct IdleConnection {
 pub(super) struct Pool {
     tls: TlsConnector,
     proxy: Option<Proxy>,
+    dialer: Option<Dialer>,
     /// The most recently used one last.
     idle: Mutex<Vec<IdleConnection>>,
 }
 
 impl Pool {
-    pub(super) fn new(tls: Arc<ClientConfig>, proxy: Option<Proxy>) -> Self {
-        Self { tls: tls.into(), proxy, idle: Mutex::default() }
+    pub(super) fn new(tls: Arc<ClientConfig>, proxy: Option<Proxy>, dialer: Option<Dialer>) -> Self {
+        Self { tls: tls.into(), proxy, dialer, idle: Mutex::default() }
     }
 
     /// Returns a connection that is ready for a request.
@@ -85,7 +87,14 @@ impl Pool {
         }
         let limit = if origin.is_metadata_service() { METADATA_CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
         let route = Route::new(origin.clone(), self.proxy.as_ref());
-        let connected = tokio::time::timeout(timeout.min(limit), Connection::open(&route, Some(&self.tls))).await;
+        let connecting = async {
+            let stream = match &self.dialer {
+                Some(dialer) => dialer(origin.host.clone(), origin.port).await.map_err(io::Error::other)?,
+                None => route.connect().await?,
+            };
+            Connection::over(stream, &route, Some(&self.tls)).await
+        };
+        let connected = tokio::time::timeout(timeout.min(limit), connecting).await;
         connected
             .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
             .map_err(|error| refused(origin, &route, &error))

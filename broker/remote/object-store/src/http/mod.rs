@@ -63,7 +63,7 @@ impl Client {
     pub(crate) fn new(tls: Arc<ClientConfig>, config: &StoreConfig) -> crate::Result<Self> {
         let proxy = config.option(PROXY_URL).map(|url| Proxy::parse(url, config.endpoint.as_deref())).transpose();
         let proxy = proxy.map_err(|error| Error::Config(format!("the option {PROXY_URL}: {error}")))?;
-        let pool = Arc::new(Pool::new(tls, proxy));
+        let pool = Arc::new(Pool::new(tls, proxy, config.dialer.clone()));
         let token = config.option_or_variable(CONTAINER_TOKEN).map(|token| HeaderValue::from_str(token.trim()));
         let invalid = |_| Error::Config(format!("{CONTAINER_TOKEN} has a control character"));
         let container_token = token.transpose().map_err(invalid)?;

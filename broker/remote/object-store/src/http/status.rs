@@ -61,7 +61,8 @@ pub(super) fn failure(origin: &Origin, kind: RequestKind, response: &Response<By
     let cause = format!("{origin} responded with {status}{}", code.map_or_else(String::new, |it| format!(" ({it})")));
     let remedy = match (status.as_u16(), code.unwrap_or_default()) {
         (_, "NotImplemented") | (501, _) => "the server lacks a part of the API",
-        (408 | 429 | 500.., _) => return Some(Failure::Unavailable(cause)),
+        (412, _) | (409, "BlobAlreadyExists") => return Some(Failure::Exists),
+        (409, "ConditionalRequestConflict") | (408 | 429 | 500.., _) => return Some(Failure::Unavailable(cause)),
         // Also with a prefix or a suffix, as in `KMS.ThrottlingException`.
         (_, code) if UNAVAILABLE_CODES.iter().any(|it| code.contains(it)) => return Some(Failure::Unavailable(cause)),
         (_, "ExpiredToken" | "IncompleteBody") => return Some(Failure::Transient(cause)),

@@ -67,9 +67,11 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
     let connection = cursor.consume(&["USING", "CONNECTION"]).then(|| connection_name(cursor)).transpose()?;
     let settings = if cursor.consume(&["WITH"]) { settings(cursor)? } else { Vec::new() };
     if cursor.consume(&["AS"]) {
-        if connection.is_some() || has_input {
+        let is_sink = keyword == "TABLE" && settings.iter().any(|it| it.name == "connector" && takes_query(&it.value));
+        if (connection.is_some() && !is_sink) || has_input {
             return Err(connector_with_query(&name));
         }
+        let (settings, sink_settings) = if is_sink { (Vec::new(), Some(settings)) } else { (settings, None) };
         if let Some(column) = columns.first() {
             return Err(Error::at(column.name.at, "CREATE ... AS SELECT takes its columns from the SELECT"));
         }
@@ -86,7 +88,8 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
             name,
             kind,
             is_view: keyword == "VIEW" && settings.is_empty() && !is_materialized_view,
-            is_materialized_view,
+            is_materialized_view: is_materialized_view || is_sink,
+            sink_settings,
             is_temporary,
             columns: view_columns,
             if_not_exists,
@@ -120,6 +123,10 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
         owns_topic: false,
     };
     Ok(StatementKind::Define(Box::new(definition)))
+}
+
+fn takes_query(connector: &str) -> bool {
+    leat_connector_descriptors::Descriptor::find(connector).is_some_and(|it| it.takes_query)
 }
 
 /// The error for `CREATE ... AS` with a connector.

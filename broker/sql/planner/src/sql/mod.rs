@@ -70,7 +70,7 @@ pub use query::{
 };
 pub use rename::with_renamed;
 pub(crate) use render::with_columns;
-pub use render::{column_text, options_text, quote_identifier, with_options, with_physical_columns};
+pub use render::{column_text, options_text, quote_identifier, split_query, with_options, with_physical_columns};
 pub(crate) use row_pattern::variable_name;
 pub use schema::Schema;
 pub(crate) use schema::relation_name;

@@ -82,6 +82,18 @@ pub fn with_physical_columns(text: &str, columns: &[(String, LogicalType)], key:
     Ok(format!("{}({}{}", &text[..open], items.join(", "), &text[close..]))
 }
 
+/// The text of `CREATE ... AS` before its `AS`, and its query.
+///
+/// # Errors
+/// Fails if `text` has no `AS` after its options.
+pub fn split_query(text: &str) -> Result<(&str, &str), Error> {
+    let tokens = tokenize(text)?;
+    let pair = tokens.windows(2).find(|pair| pair[0].token == Token::RParen && is_word(&pair[1].token, "AS"));
+    let (pair, lines) = (pair.ok_or_else(no_options)?, LineIndex::new(text));
+    let end = |index: usize| lines.byte_offset(text, pair[index].span.end);
+    Ok((&text[..end(0)], text[end(1)..].trim_start()))
+}
+
 /// A spelling that means this type in the postgresql dialect too.
 fn type_text(logical_type: &LogicalType) -> String {
     match logical_type {

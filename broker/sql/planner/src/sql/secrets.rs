@@ -32,7 +32,7 @@ const EXPRESSION_KEYWORDS: [&str; 8] = ["SELECT", "INSERT", "VALUES", "WHERE", "
 pub fn is_secret(key: &str, value: &str) -> bool {
     let (key, value) = (key.to_ascii_lowercase(), value.trim().to_ascii_lowercase());
     // The error about a misspelled key quotes its line.
-    let is_password = key == "pass" || super::nearest(&key, ["password"]).is_some();
+    let is_password = key == "pass" || key == "credential" || super::nearest(&key, ["password"]).is_some();
     let is_key = key.ends_with("key") && !key.ends_with(".format.key");
     if is_password || is_key || has_secret_word(&key) || key.ends_with(".properties") {
         return true;

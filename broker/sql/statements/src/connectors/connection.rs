@@ -207,12 +207,12 @@ async fn check_address(pipelines: &Pipelines, connection: &Connection) -> Result
     Ok(None)
 }
 
-/// A driver that can use the address: by the scheme of its URL, or else one that takes a host name.
+/// A driver that can use the address: by the scheme of its URL, or else one that takes its other kind of address.
 fn driver_for<'a>(drivers: &'a [Arc<dyn Driver>], options: &Options) -> Result<&'a Arc<dyn Driver>, String> {
     let scheme = options.get("url").map(|url| url.trim().split_once(':').unwrap_or_default().0.to_ascii_lowercase());
     let found = drivers.iter().find(|driver| match &scheme {
         Some(scheme) => driver.url_schemes().contains(&scheme.as_str()),
-        None => driver.option_keys().contains(&"hostname"),
+        None => driver.option_keys().contains(&if options.get("uri").is_some() { "uri" } else { "hostname" }),
     });
     found.ok_or_else(|| {
         let schemes = BTreeSet::from_iter(drivers.iter().flat_map(|driver| driver.url_schemes()).copied());

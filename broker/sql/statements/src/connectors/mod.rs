@@ -5,6 +5,7 @@ mod control;
 pub(crate) mod input;
 mod notices;
 mod options;
+pub(crate) mod query;
 mod table;
 mod topics;
 pub(super) mod writers;

@@ -9,11 +9,11 @@ use leat_sql_runtime::{Pipelines, connectors};
 use crate::Failure;
 
 /// The options that choose the user and what it can access.
-const ACCOUNT_KEYS: [&str; 3] = ["username", "password", "database-name"];
+const ACCOUNT_KEYS: [&str; 5] = ["username", "password", "database-name", "credential", "scope"];
 
 /// Whether an option decides who receives the secrets.
 fn is_address(key: &str) -> bool {
-    ["url", "hostname", "port"].contains(&key) || key.starts_with("ssl")
+    ["url", "uri", "hostname", "port", "oauth2-server-uri", "s3.endpoint"].contains(&key) || key.starts_with("ssl")
 }
 
 /// What a statement does to the options `old`, which are empty for a new object.

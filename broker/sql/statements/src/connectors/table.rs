@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leat_connector_api::{Column, Context, Dialer, Driver, Error, Reporter, Role, Table};
+use leat_connector_api::{Column, Context, Descriptor, Dialer, Driver, Error, Reporter, Role, Table};
 use leat_metadata::record::StatementStored;
 use leat_metadata::{Connector, ConnectorState, ErrorKind, SQL_REVISION_LEVEL, SealedOptions};
 use leat_planner::compile::{self, Action, Definition, TABLE_OPTIONS};
@@ -37,6 +37,13 @@ pub(crate) async fn create(
 ) -> Result<(), ScriptError> {
     let (server, image, name) = (&pipelines.server, pipelines.server.image(), &declared.name);
     let driver = driver_of(pipelines, &declared)?;
+    let Descriptor { name: kind, feature_level, .. } = *driver.descriptor();
+    if image.level() < feature_level {
+        return Err(conflict(format!(
+            "the connector '{kind}' needs feature level {feature_level}: upgrade all brokers"
+        ))
+        .into());
+    }
     let connection = define.connection.as_ref().map(|it| connection::require(&image, &it.text)).transpose()?;
     if !replaces {
         boxed(super::input::check(pipelines, &declared)).await?;

@@ -1,0 +1,269 @@
+//! A running sink: it encodes changes, commits them at the end of a cut, and maintains the table between commits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use leat_connector_api::{self as api, Context, Error, Result, SinkInput, Table};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
+
+use crate::checkpoint::Checkpoint;
+use crate::conversion::RowConverter;
+use crate::encoder::Encoder;
+use crate::fanout::{Budget, Fanout};
+use crate::format::partition::Partitioner;
+use crate::index::KeyIndex;
+use crate::maintenance::sweep::Sweeper;
+use crate::maintenance::{compaction, expiry};
+use crate::parquet::FileSchema;
+use crate::settings::{DAY, Settings};
+use crate::start::Mode;
+use crate::storage::unavailable;
+use crate::table::{Change, OpenTable};
+use crate::unwritable;
+use crate::worker::Worker;
+
+const BATCH_ROWS_MAX: usize = 10_000;
+
+/// The input needs a commit after so many rejections.
+const REJECTIONS_MAX: usize = 10_000;
+
+/// How long the first rows after a quiet interval wait for others.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// The table is checked for other writers at the commit interval, within these bounds.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// No further compaction starts after this long, so that rows are committed in between.
+const COMPACTION_TIME_MAX: Duration = Duration::from_secs(30);
+
+pub(crate) struct Writer<'a> {
+    cx: Context<'a>,
+    sink: &'a Table,
+    settings: &'a Settings,
+    input: &'a mut dyn SinkInput,
+    table: OpenTable<'a>,
+    converter: RowConverter,
+    encoder: Worker<Encoder>,
+    /// After all changes that were read.
+    checkpoint: Checkpoint,
+    mode: Mode,
+    /// What is uploaded and not committed.
+    change: Change,
+    /// Since when there is something to commit.
+    pending_since: Option<Instant>,
+    rejection_count: usize,
+    /// What the buffers may take now.
+    budget: Budget,
+}
+
+impl<'a> Writer<'a> {
+    pub(crate) async fn new(
+        cx: Context<'a>,
+        (sink, settings): (&'a Table, &'a Settings),
+        input: &'a mut dyn SinkInput,
+        table: OpenTable<'a>,
+        (checkpoint, mode): (Checkpoint, Mode),
+    ) -> Result<Writer<'a>> {
+        let (fields, spec_id) = (&table.metadata.schema().fields, table.metadata.default_spec_id);
+        let (converter, key) = RowConverter::of(sink, fields);
+        let partitioner = table.metadata.spec(spec_id).and_then(|spec| Partitioner::new(spec, fields));
+        let partitioner =
+            partitioner.ok_or_else(|| Error::fatal("the table's partitioning does not fit its columns"))?;
+        let schema = Arc::new(FileSchema::new(fields.clone()).map_err(unwritable)?);
+        let (fanout, key_fields) = (Fanout::new(schema, partitioner, spec_id, table.names.clone()), key.clone());
+        let encoder = Worker::new(Encoder::new(fanout, key, KeyIndex::new(input.state_backend())));
+        let mut change = Change::default();
+        if mode == Mode::Replace {
+            change.removed.extend(table.files.live.keys());
+        } else if !key_fields.is_empty() {
+            let unreadable =
+                table.files.opaque_deletes().or(table.files.data().map(|it| it.1).find(|it| !it.is_parquet));
+            if let Some(file) = unreadable {
+                return Err(Error::Fatal(format!(
+                    "a sink with a key reads only Parquet files and position deletes, which {} is not; rewrite the \
+                     table's data files, as with Spark's rewrite_data_files",
+                    file.path
+                )));
+            }
+            let key_fields = Vec::from_iter(key_fields.iter().map(|&index| fields[index].clone()));
+            for (id, file) in table.files.data() {
+                let load = async |rows| encoder.run(move |it| it.load_keys(id, rows)).await?;
+                file.scan(&table.storage, &key_fields, load).await?;
+            }
+        }
+        let (pending_since, budget) = ((mode != Mode::Continue).then(Instant::now), Budget(input.charge_buffers(0)));
+        Ok(Writer {
+            cx,
+            sink,
+            settings,
+            input,
+            table,
+            converter,
+            encoder,
+            checkpoint,
+            mode,
+            change,
+            pending_since,
+            rejection_count: 0,
+            budget,
+        })
+    }
+
+    fn has_key(&self) -> bool {
+        !self.sink.primary_key.is_empty()
+    }
+
+    /// `compactions` bounds those of all sinks, since each fills its buffers.
+    pub(crate) async fn run(mut self, compactions: &Semaphore) -> Result<()> {
+        let check_interval = self.settings.commit_interval.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
+        let (mut sweeper, now) = (Sweeper::default(), Instant::now());
+        // When the next commit, check and sweep may start.
+        let (mut commit_at, mut check_at, mut sweep_at) =
+            (now, now + CHECK_INTERVAL_MIN, now + self.settings.delete_delay.min(CHECK_INTERVAL_MAX));
+        if self.input.has_caught_up() {
+            self.cx.reporter.running();
+        }
+        self.cx.reporter.snapshotting(self.sink.id, matches!(self.mode, Mode::Replay | Mode::Replace));
+        loop {
+            let deadline = self.due_at(commit_at).map_or(check_at, |it| it.min(check_at));
+            if let Ok(changes) = timeout_at(deadline, self.input.next(BATCH_ROWS_MAX)).await {
+                self.write(changes?).await?;
+            }
+            let now = Instant::now();
+            if self.due_at(commit_at).is_some_and(|it| it <= now) {
+                // The rest of a backlog does not wait for another interval.
+                commit_at = if self.input.has_caught_up() { now + self.settings.commit_interval } else { now };
+                self.commit_rows().await?;
+            } else if check_at > now {
+                continue;
+            }
+            if check_at <= now {
+                self.table.refresh(self.has_key()).await?;
+                self.cx.reporter.running();
+                check_at = Instant::now() + check_interval;
+            }
+            if self.settings.maintains && self.pending_since.is_none() {
+                if let Ok(_permit) = compactions.try_acquire() {
+                    while now.elapsed() < COMPACTION_TIME_MAX && self.compact().await? {}
+                }
+                if sweep_at <= now {
+                    self.sweep(&mut sweeper).await?;
+                    sweep_at = Instant::now() + self.settings.delete_delay;
+                }
+            }
+        }
+    }
+
+    /// `None` while nothing can be committed.
+    fn due_at(&self, earliest: Instant) -> Option<Instant> {
+        let (since, interval) =
+            (self.pending_since.filter(|_| !self.input.is_within_cut())?, self.settings.commit_interval);
+        match self.mode {
+            _ if self.rejection_count >= REJECTIONS_MAX => Some(since),
+            Mode::Correct => Some(since),
+            Mode::Replay | Mode::Replace => self.input.has_caught_up().then_some(since),
+            Mode::Continue if self.input.has_caught_up() => Some(earliest.max(since + LINGER.min(interval))),
+            Mode::Continue => Some(since + interval),
+        }
+    }
+
+    async fn write(&mut self, mut changes: Vec<api::Change>) -> Result<()> {
+        self.pending_since.get_or_insert_with(Instant::now);
+        self.checkpoint.advance(&changes);
+        let (mut rows, mut rejections) = (Vec::with_capacity(changes.len()), Vec::new());
+        for change in &mut changes {
+            let is_deletion = change.value.is_none() && self.has_key();
+            match self.converter.convert(std::mem::take(&mut change.row), is_deletion) {
+                Ok(row) => rows.push((row, is_deletion)),
+                Err(reason) => rejections.push((&*change, reason)),
+            }
+        }
+        if !rejections.is_empty() {
+            self.rejection_count += rejections.len();
+            self.input.reject(&rejections).await?;
+        }
+        self.encode(self.budget, move |encoder| encoder.write(rows)).await
+    }
+
+    /// Runs a step of the encoder, and uploads the files that it has completed.
+    async fn encode(
+        &mut self,
+        budget: Budget,
+        step: impl FnOnce(&mut Encoder) -> Result<()> + Send + 'static,
+    ) -> Result<()> {
+        let step = self.encoder.run(move |encoder| {
+            encoder.fanout.budget = Budget(budget.0.min(Budget::MAX.0));
+            step(encoder).map(|()| (std::mem::take(&mut encoder.fanout.finished), encoder.memory_bytes()))
+        });
+        let (files, memory_bytes) = step.await??;
+        if !files.is_empty() {
+            self.input.charge_buffers(memory_bytes + files.iter().map(|it| it.1.len()).sum::<usize>());
+            self.change.added.extend(self.table.storage.put_all(files).await?);
+        }
+        self.budget = Budget(self.input.charge_buffers(memory_bytes));
+        Ok(())
+    }
+
+    async fn commit_rows(&mut self) -> Result<()> {
+        self.encode(self.budget, Encoder::finish).await?;
+        self.change.deleted_rows = self.encoder.run(|encoder| std::mem::take(&mut encoder.deleted_rows)).await?;
+        if self.pending_since.is_some_and(|since| since.elapsed() > DAY) {
+            return Err(Error::transient("its files have waited for a day, so a sweep could delete them"));
+        }
+        self.commit().await?;
+        self.input.acknowledge_all();
+        (self.mode, self.pending_since, self.rejection_count) = (Mode::Continue, None, 0);
+        self.cx.reporter.running();
+        self.cx.reporter.snapshotting(self.sink.id, false);
+        Ok(())
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        let (change, has_key, settings) = (std::mem::take(&mut self.change), self.has_key(), self.settings);
+        self.table.commit(change, &self.checkpoint, has_key, |table| expiry::expire(&table.metadata, settings, 1)).await
+    }
+
+    /// Returns whether there was something to rewrite.
+    async fn compact(&mut self) -> Result<bool> {
+        let budget = Budget(self.budget.0.min(Budget::MAX.0));
+        // A margin, since merged rows can compress worse.
+        let groups =
+            compaction::plan(&self.table.files, &self.table.names, self.has_key(), budget.file_bytes() as u64 / 8 * 7);
+        let (storage, fields) = (self.table.storage.clone(), self.table.metadata.schema().fields.clone());
+        for group in &groups {
+            for &id in group {
+                let file = self.table.files.live[&id].clone();
+                let rewrite = async |rows| self.encode(budget, move |encoder| encoder.rewrite(id, rows)).await;
+                file.scan(&storage, &fields, rewrite).await?;
+            }
+            self.encode(budget, Encoder::finish).await?;
+            self.change.removed.extend(group);
+        }
+        if !groups.is_empty() {
+            self.change.is_rewrite = true;
+            self.commit().await?;
+        }
+        Ok(!groups.is_empty())
+    }
+
+    async fn sweep(&mut self, sweeper: &mut Sweeper) -> Result<()> {
+        self.table.refresh(self.has_key()).await?;
+        if let Some(update) = expiry::expire(&self.table.metadata, self.settings, 0) {
+            self.table.catalog.commit(&self.table.metadata, vec![update]).await?;
+            self.table.refresh(self.has_key()).await?;
+        }
+        let garbage = sweeper.garbage(&self.table).await?;
+        if garbage.is_empty() {
+            return Ok(());
+        }
+        // An earlier writer of this sink must be unable to commit the files that it has uploaded.
+        let stored = Checkpoint::read(&self.table.metadata.properties, &self.table.position_key)?;
+        if stored.is_none_or(|it| it.writer != self.checkpoint.writer) {
+            let is_pinned = true;
+            self.table.commit(Change::default(), &self.checkpoint, is_pinned, |_| None).await?;
+        }
+        self.table.storage.store.delete(garbage).await.map_err(unavailable)
+    }
+}
