@@ -194,6 +194,11 @@ debezium *ARGS: _checked
 connectors *ARGS: _checked
     {{ test_tools }} connectors "$@"
 
+# Test the Iceberg sink with real stores, a catalog and three readers
+[group('compatibility')]
+iceberg *ARGS: _checked
+    {{ test_tools }} iceberg "$@"
+
 # Compare random query graphs with DuckDB, in memory; `just graphs --seed 7 --shrink` reduces a failure
 [group('compatibility')]
 graphs *ARGS:

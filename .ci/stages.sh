@@ -7,7 +7,7 @@ source .ci/tools.sh
 # NAME:MINUTES, in order. The time limits allow for a build from cold on two cores.
 RELEASE_STAGE=release:90
 # shellcheck disable=SC2034 # read by .ci/run
-DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 smoke:10 tests:45 ignored-tests:30 few-graphs:10 few-patterns:10 nexmark:5 few-round-trips:10 clients:20 few-connectors:10)
+DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 smoke:10 tests:45 ignored-tests:30 few-graphs:10 few-patterns:10 nexmark:5 few-round-trips:10 clients:20 few-connectors:10 few-iceberg:10)
 # shellcheck disable=SC2034
 FULL_STAGES=(
   few-postgres-clients:10 isolation:20 browser:20
@@ -15,7 +15,7 @@ FULL_STAGES=(
   codecs:20 external-crate:20 semver:60 "$RELEASE_STAGE" release-tests:90 release-sql-tests:90 release-fault-tests:90 python-rig:30
   all-clients:70 segments:30 registry-clients:50 killed-brokers:50 rolling-restarts:70 differential:60 python-page:50
   openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 cuts-faults:50 patterns-faults:50 long-isolation:90 sql-peers:50
-  evolution:30 round-trip:30 debezium:50 connectors:60 postgres-clients:60 upgrade:90 endurance:90 package:90
+  evolution:30 round-trip:30 debezium:50 connectors:60 iceberg:60 postgres-clients:60 upgrade:90 endurance:90 package:90
 )
 
 stages_up_to() { printf '%s\n' "${DEFAULT_STAGES[@]%:*}" "${FULL_STAGES[@]%:*}" | sed -n "1,/^$1\$/p"; }
@@ -104,6 +104,8 @@ stage_clients() { debug_tool compat java confluent-kafka; }
 
 stage_few_connectors() { debug_tool connectors _smoke; }
 
+stage_few_iceberg() { debug_tool iceberg _smoke; }
+
 stage_nexmark() { debug_tool bench-nexmark check q6 q14 --events 5000; }
 
 # ---- With --full
@@ -156,6 +158,8 @@ stage_connectors() {
   # PostgreSQL 17.5 has fixed the loss that this test guards against.
   LEAT_TEST_POSTGRES=17.4 release_tool connectors published_during
 }
+
+stage_iceberg() { release_tool iceberg; }
 
 stage_postgresql() { debug_tool postgresql --example "$debug/examples/in_memory_sql"; }
 

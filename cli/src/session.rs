@@ -212,7 +212,7 @@ impl<C: Clients> Connection<C> {
         .await
     }
 
-    async fn consumer_with(&self, settings: &[(&str, &str)]) -> Result<Consumer> {
+    pub(crate) async fn consumer_with(&self, settings: &[(&str, &str)]) -> Result<Consumer> {
         let settings = [&[("allow.auto.create.topics", "false")], settings].concat();
         build!(self, builder!(Consumer, self, &settings, &["default.api.timeout.ms", "request.timeout.ms"]))
     }

@@ -6,7 +6,7 @@ use leat_connector_api::{Change, Error, Position, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::format::metadata::Metadata;
+use crate::format::metadata::{Metadata, Snapshot};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Checkpoint {
@@ -17,6 +17,20 @@ pub(crate) struct Checkpoint {
     sequence: i64,
     /// The partition, the offset and the leader epoch of each partition's last record, sorted.
     offsets: Vec<(i32, i64, i32)>,
+    /// What the parent snapshot has, if that is another writer's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    previous: Option<Box<Checkpoint>>,
+    /// Only in the table's properties, since expiry removes the evidence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rollback: Option<Rollback>,
+}
+
+/// The table has less than its properties say.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Rollback {
+    To(Box<Checkpoint>),
+    Unknown,
 }
 
 impl Checkpoint {
@@ -31,21 +45,44 @@ impl Checkpoint {
         checkpoint.map_err(|_| Error::Fatal(format!("the property {key} of the Iceberg table is invalid; remove it")))
     }
 
-    pub(crate) fn encode(&self, sequence: i64) -> String {
-        json!(Checkpoint { sequence, ..self.clone() }).to_string()
+    /// For the next snapshot of `table`.
+    pub(crate) fn encode(&self, table: &Metadata, key: &str) -> String {
+        let previous = match Checkpoint::rollback(table, key) {
+            _ if table.head().is_none_or(|head| head.summary.contains_key(key)) => None,
+            Some(Rollback::To(checkpoint)) => Some(*checkpoint),
+            Some(Rollback::Unknown) => None,
+            None => Checkpoint::read(&table.properties, key).ok().map(Option::unwrap_or_default),
+        };
+        let previous = previous.map(|it| Box::new(Checkpoint { previous: None, rollback: None, ..it }));
+        json!(Checkpoint { sequence: table.last_sequence_number + 1, previous, ..self.clone() }).to_string()
     }
 
-    /// What the current snapshot has, if that is less than the table's properties say.
-    pub(crate) fn rollback(table: &Metadata, key: &str) -> Option<Checkpoint> {
+    /// The property that records a rollback, unless it does already.
+    pub(crate) fn with_rollback(self, rollback: Rollback) -> Option<String> {
+        let rollback = Some(rollback);
+        (self.rollback != rollback).then(|| json!(Checkpoint { rollback, ..self }).to_string())
+    }
+
+    pub(crate) fn rollback(table: &Metadata, key: &str) -> Option<Rollback> {
         let stored = Checkpoint::read(&table.properties, key).ok()??;
-        let mut has_expired_parent = false;
-        for snapshot in table.ancestors(table.head_id()) {
-            if let Ok(Some(own)) = Checkpoint::read(&snapshot.summary, key) {
-                return Some(own).filter(|own| (&own.offsets, own.resync) != (&stored.offsets, stored.resync));
+        let own = |snapshot: &Snapshot| Checkpoint::read(&snapshot.summary, key).ok().flatten();
+        let ancestors = Vec::from_iter(table.ancestors(table.head_id()));
+        let earlier = ancestors.iter().map(|it| it.sequence_number).find(|sequence| *sequence < stored.sequence);
+        let current = match (ancestors.iter().find_map(|it| own(it)), earlier) {
+            (Some(own), _) => Some(own),
+            _ if ancestors.last().is_none_or(|it| it.parent_snapshot_id.is_none()) => Some(Checkpoint::default()),
+            (None, None) => return stored.rollback,
+            (None, Some(sequence)) => {
+                let later = table.snapshots.iter().filter_map(own).chain([stored.clone()]);
+                let next = later.filter(|it| it.sequence > sequence).min_by_key(|it| it.sequence);
+                next.and_then(|it| it.previous).map(|it| *it).filter(|it| it.sequence < sequence)
             }
-            has_expired_parent = snapshot.parent_snapshot_id.is_some() && snapshot.sequence_number > stored.sequence;
+        };
+        match current {
+            Some(it) if it.offsets == stored.offsets && (it.resync == stored.resync || it.offsets.is_empty()) => None,
+            Some(it) => Some(Rollback::To(Box::new(Checkpoint { previous: None, ..it }))),
+            None => Some(Rollback::Unknown),
         }
-        (!has_expired_parent && !stored.offsets.is_empty()).then(Checkpoint::default)
     }
 
     pub(crate) fn positions(&self) -> Vec<Position> {

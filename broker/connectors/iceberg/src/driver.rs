@@ -8,11 +8,11 @@ use leat_connector_api::{
     Context, Descriptor, Direction, Driver, Error, Options, Result, Sink, SinkInput, Table, descriptors,
 };
 use leat_object_store::StoreConfig;
-use tokio::sync::Semaphore;
 
 use crate::catalog::{self, Catalog};
 use crate::checkpoint::Checkpoint;
 use crate::format::metadata::Metadata;
+use crate::maintenance::Maintenance;
 use crate::settings::Settings;
 use crate::storage::{Storage, unavailable};
 use crate::table::OpenTable;
@@ -21,21 +21,21 @@ use crate::table::names::Names;
 use crate::writer::Writer;
 use crate::{evolution, start};
 
-/// Of all sinks of a broker.
-const COMPACTIONS_MAX: usize = 2;
-
 #[derive(Debug)]
 pub struct IcebergSink {
     /// Of `leat.iceberg.url`. The store's threads start with its first sink.
     config: leat_object_store::Result<Option<StoreConfig>>,
     warehouse: OnceLock<Storage>,
-    compactions: Semaphore,
+    maintenance: Maintenance,
 }
 
 impl IcebergSink {
     pub fn new(config: &Config) -> IcebergSink {
-        let (config, compactions) = (StoreConfig::for_iceberg(config), Semaphore::new(COMPACTIONS_MAX));
-        IcebergSink { config, warehouse: OnceLock::new(), compactions }
+        IcebergSink {
+            config: StoreConfig::for_iceberg(config),
+            warehouse: OnceLock::new(),
+            maintenance: Maintenance::new(),
+        }
     }
 
     async fn connect<'a>(
@@ -152,11 +152,11 @@ impl Sink for IcebergSink {
         let mut catalog = self.connect(cx, table, &settings).await?;
         let metadata = load_or_create(&mut *catalog, table, &settings).await?;
         let storage = catalog.storage(&metadata).await?;
-        let (positions, mode) = start::seek(cx, table, (&metadata, &position_key), input).await?;
+        let (positions, mode) = start::seek(cx, table, (&mut *catalog, &metadata, &position_key), input).await?;
         let names = Names::new(&metadata, table.id, input.writer_id().await);
         let checkpoint = Checkpoint::new(cx.cluster_id, names.writer_id, table.resync_id, &positions);
         let files = Files::load(&storage, &metadata, &names).await?;
         let open = OpenTable { catalog, storage, metadata, files, names, position_key };
-        Writer::new(cx, (table, &settings), input, open, (checkpoint, mode)).await?.run(&self.compactions).await
+        Writer::new(cx, (table, &settings), input, open, (checkpoint, mode)).await?.run(&self.maintenance).await
     }
 }

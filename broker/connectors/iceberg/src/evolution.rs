@@ -23,6 +23,15 @@ pub(crate) fn updates(metadata: &Metadata, table: &Table, settings: &Settings) -
     let columns = Vec::from_iter(table.columns.iter().map(|it| (it.name.clone(), it.data_type.for_column())));
     let (mut schema, mut last_column_id) = (old.clone(), metadata.last_column_id);
     merge_fields(&mut schema.fields, &columns, &mut last_column_id).map_err(Error::Fatal)?;
+    let partitions = Vec::from_iter(metadata.partition_specs.iter().flat_map(|it| &it.fields));
+    if let Some(field) =
+        schema.fields[old.fields.len()..].iter().find(|new| partitions.iter().any(|it| it.name == new.name))
+    {
+        return Err(Error::Fatal(format!(
+            "the Iceberg table has a partition field {}; give the column another name",
+            field.name
+        )));
+    }
     let spec = spec(metadata, &schema, settings)?;
     if schema != *old {
         let schema_id = metadata.schemas.iter().map(|it| it.schema_id + 1).max().unwrap_or(0);

@@ -3,8 +3,9 @@
 
 use leat_connector_api::{Context, Error, Position, Result, SinkInput, Table};
 
-use crate::checkpoint::Checkpoint;
-use crate::format::metadata::Metadata;
+use crate::catalog::Catalog;
+use crate::checkpoint::{Checkpoint, Rollback};
+use crate::format::metadata::{Metadata, Update};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -21,7 +22,7 @@ pub(crate) enum Mode {
 pub(crate) async fn seek(
     cx: Context<'_>,
     table: &Table,
-    (metadata, position_key): (&Metadata, &str),
+    (catalog, metadata, position_key): (&mut dyn Catalog, &Metadata, &str),
     input: &mut dyn SinkInput,
 ) -> Result<(Vec<Position>, Mode)> {
     let (has_key, warn) = (!table.primary_key.is_empty(), |message| cx.reporter.warn(table.id, message));
@@ -40,14 +41,31 @@ pub(crate) async fn seek(
         return input.seek(&[]).await.map(|_| (Vec::new(), Mode::Continue));
     };
     let (is_resync, rollback) = (stored.resync < table.resync_id, Checkpoint::rollback(metadata, position_key));
-    let current = rollback.as_ref().unwrap_or(&stored);
+    let start = Checkpoint::default();
+    let current = match &rollback {
+        None => &stored,
+        Some(Rollback::To(checkpoint)) => checkpoint,
+        Some(Rollback::Unknown) => &start,
+    };
     let (positions, delivered) = (current.positions(), input.positions());
     let is_foreign = stored.resync > table.resync_id || input.is_foreign(current.writer);
-    if rollback.is_some() && !is_resync {
-        return Err(Error::Fatal(format!(
-            "the Iceberg table was rolled back, so it lacks rows; undo that, or run RESUME {} RESYNC to write them again",
-            table.name
-        )));
+    if let Some(rollback) = rollback.clone().filter(|_| !is_resync) {
+        let error = match rollback {
+            Rollback::Unknown if !has_key => Error::Fatal(format!(
+                "the Iceberg table was rolled back to a snapshot whose position has expired; undo that, or delete its \
+                 rows and run RESUME {} RESYNC, which appends the whole topic",
+                table.name
+            )),
+            _ => Error::Fatal(format!(
+                "the Iceberg table was rolled back, so it lacks rows; undo that, or run RESUME {} RESYNC to write them again",
+                table.name
+            )),
+        };
+        if let Some(property) = stored.with_rollback(rollback) {
+            let updates = [(position_key.to_owned(), property)].into();
+            catalog.commit(metadata, vec![Update::SetProperties { updates }]).await?;
+        }
+        return Err(error);
     }
     let is_known = match if is_foreign { Ok(false) } else { input.seek(&positions).await } {
         Err(Error::Fatal(_)) if is_resync => false,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leat_connector_api::{self as api, Context, Error, Result, SinkInput, Table};
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::checkpoint::Checkpoint;
@@ -12,13 +11,15 @@ use crate::conversion::RowConverter;
 use crate::encoder::Encoder;
 use crate::fanout::{Budget, Fanout};
 use crate::format::partition::Partitioner;
+use crate::format::schema::Field;
 use crate::index::KeyIndex;
 use crate::maintenance::sweep::Sweeper;
-use crate::maintenance::{compaction, expiry};
+use crate::maintenance::{Maintenance, compaction, expiry};
 use crate::parquet::FileSchema;
 use crate::settings::{DAY, Settings};
 use crate::start::Mode;
 use crate::storage::unavailable;
+use crate::table::files::LiveFile;
 use crate::table::{Change, OpenTable};
 use crate::unwritable;
 use crate::worker::Worker;
@@ -45,6 +46,7 @@ pub(crate) struct Writer<'a> {
     input: &'a mut dyn SinkInput,
     table: OpenTable<'a>,
     converter: RowConverter,
+    key_fields: Vec<Field>,
     encoder: Worker<Encoder>,
     /// After all changes that were read.
     checkpoint: Checkpoint,
@@ -58,12 +60,20 @@ pub(crate) struct Writer<'a> {
     budget: Budget,
 }
 
+fn unsupported(file: &LiveFile) -> Error {
+    Error::Fatal(format!(
+        "a sink with a key reads only Parquet files and position deletes, which {} is not; rewrite the table's data \
+         files, as with Spark's rewrite_data_files",
+        file.path
+    ))
+}
+
 impl<'a> Writer<'a> {
     pub(crate) async fn new(
         cx: Context<'a>,
         (sink, settings): (&'a Table, &'a Settings),
         input: &'a mut dyn SinkInput,
-        table: OpenTable<'a>,
+        mut table: OpenTable<'a>,
         (checkpoint, mode): (Checkpoint, Mode),
     ) -> Result<Writer<'a>> {
         let (fields, spec_id) = (&table.metadata.schema().fields, table.metadata.default_spec_id);
@@ -72,26 +82,15 @@ impl<'a> Writer<'a> {
         let partitioner =
             partitioner.ok_or_else(|| Error::fatal("the table's partitioning does not fit its columns"))?;
         let schema = Arc::new(FileSchema::new(fields.clone()).map_err(unwritable)?);
-        let (fanout, key_fields) = (Fanout::new(schema, partitioner, spec_id, table.names.clone()), key.clone());
+        let key_fields = key.iter().map(|&index| fields[index].clone()).collect();
+        let fanout = Fanout::new(schema, partitioner, spec_id, table.names.clone());
         let encoder = Worker::new(Encoder::new(fanout, key, KeyIndex::new(input.state_backend())));
         let mut change = Change::default();
         if mode == Mode::Replace {
             change.removed.extend(table.files.live.keys());
-        } else if !key_fields.is_empty() {
-            let unreadable =
-                table.files.opaque_deletes().or(table.files.data().map(|it| it.1).find(|it| !it.is_parquet));
-            if let Some(file) = unreadable {
-                return Err(Error::Fatal(format!(
-                    "a sink with a key reads only Parquet files and position deletes, which {} is not; rewrite the \
-                     table's data files, as with Spark's rewrite_data_files",
-                    file.path
-                )));
-            }
-            let key_fields = Vec::from_iter(key_fields.iter().map(|&index| fields[index].clone()));
-            for (id, file) in table.files.data() {
-                let load = async |rows| encoder.run(move |it| it.load_keys(id, rows)).await?;
-                file.scan(&table.storage, &key_fields, load).await?;
-            }
+            table.files.unindexed.clear();
+        } else if let Some(file) = table.files.opaque_deletes().filter(|_| !sink.primary_key.is_empty()) {
+            return Err(unsupported(file));
         }
         let (pending_since, budget) = ((mode != Mode::Continue).then(Instant::now), Budget(input.charge_buffers(0)));
         Ok(Writer {
@@ -101,6 +100,7 @@ impl<'a> Writer<'a> {
             input,
             table,
             converter,
+            key_fields,
             encoder,
             checkpoint,
             mode,
@@ -115,13 +115,29 @@ impl<'a> Writer<'a> {
         !self.sink.primary_key.is_empty()
     }
 
-    /// `compactions` bounds those of all sinks, since each fills its buffers.
-    pub(crate) async fn run(mut self, compactions: &Semaphore) -> Result<()> {
+    /// Adds the files of other runs and other writers to the index.
+    async fn load_keys(&mut self) -> Result<()> {
+        for id in std::mem::take(&mut self.table.files.unindexed).into_iter().filter(|_| self.has_key()) {
+            let file = &self.table.files.live[&id];
+            if !file.is_parquet {
+                return Err(unsupported(file));
+            }
+            let load = async |rows| self.encoder.run(move |it| it.load_keys(id, rows)).await?;
+            file.scan(&self.table.storage, &self.key_fields, load).await?;
+        }
+        Ok(())
+    }
+
+    async fn refresh(&mut self) -> Result<()> {
+        self.table.refresh(self.has_key()).await?;
+        self.load_keys().await
+    }
+
+    pub(crate) async fn run(mut self, Maintenance { compactions, sweeper }: &Maintenance) -> Result<()> {
+        self.load_keys().await?;
         let check_interval = self.settings.commit_interval.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
-        let (mut sweeper, now) = (Sweeper::default(), Instant::now());
-        // When the next commit, check and sweep may start.
-        let (mut commit_at, mut check_at, mut sweep_at) =
-            (now, now + CHECK_INTERVAL_MIN, now + self.settings.delete_delay.min(CHECK_INTERVAL_MAX));
+        // When the next commit and the next check may start.
+        let (mut commit_at, mut check_at) = (Instant::now(), Instant::now() + CHECK_INTERVAL_MIN);
         if self.input.has_caught_up() {
             self.cx.reporter.running();
         }
@@ -140,17 +156,17 @@ impl<'a> Writer<'a> {
                 continue;
             }
             if check_at <= now {
-                self.table.refresh(self.has_key()).await?;
+                self.refresh().await?;
                 self.cx.reporter.running();
                 check_at = Instant::now() + check_interval;
             }
             if self.settings.maintains && self.pending_since.is_none() {
                 if let Ok(_permit) = compactions.try_acquire() {
-                    while now.elapsed() < COMPACTION_TIME_MAX && self.compact().await? {}
+                    let started_at = Instant::now();
+                    while started_at.elapsed() < COMPACTION_TIME_MAX && self.compact().await? {}
                 }
-                if sweep_at <= now {
-                    self.sweep(&mut sweeper).await?;
-                    sweep_at = Instant::now() + self.settings.delete_delay;
+                if sweeper.is_due(self.sink.id, self.settings.delete_delay) {
+                    self.sweep(sweeper).await?;
                 }
             }
         }
@@ -222,7 +238,10 @@ impl<'a> Writer<'a> {
 
     async fn commit(&mut self) -> Result<()> {
         let (change, has_key, settings) = (std::mem::take(&mut self.change), self.has_key(), self.settings);
-        self.table.commit(change, &self.checkpoint, has_key, |table| expiry::expire(&table.metadata, settings, 1)).await
+        self.table
+            .commit(change, &self.checkpoint, has_key, |table| expiry::expire(&table.metadata, settings, 1))
+            .await?;
+        self.load_keys().await
     }
 
     /// Returns whether there was something to rewrite.
@@ -248,21 +267,21 @@ impl<'a> Writer<'a> {
         Ok(!groups.is_empty())
     }
 
-    async fn sweep(&mut self, sweeper: &mut Sweeper) -> Result<()> {
-        self.table.refresh(self.has_key()).await?;
-        if let Some(update) = expiry::expire(&self.table.metadata, self.settings, 0) {
-            self.table.catalog.commit(&self.table.metadata, vec![update]).await?;
-            self.table.refresh(self.has_key()).await?;
+    async fn sweep(&mut self, sweeper: &Sweeper) -> Result<()> {
+        self.refresh().await?;
+        let updates = expiry::expire(&self.table.metadata, self.settings, 0);
+        if !updates.is_empty() {
+            self.table.catalog.commit(&self.table.metadata, updates).await?;
+            self.refresh().await?;
         }
-        let garbage = sweeper.garbage(&self.table).await?;
+        let garbage = sweeper.garbage(self.sink.id, &self.table).await?;
         if garbage.is_empty() {
             return Ok(());
         }
         // An earlier writer of this sink must be unable to commit the files that it has uploaded.
         let stored = Checkpoint::read(&self.table.metadata.properties, &self.table.position_key)?;
         if stored.is_none_or(|it| it.writer != self.checkpoint.writer) {
-            let is_pinned = true;
-            self.table.commit(Change::default(), &self.checkpoint, is_pinned, |_| None).await?;
+            self.commit().await?;
         }
         self.table.storage.store.delete(garbage).await.map_err(unavailable)
     }

@@ -30,6 +30,7 @@ pub struct StoreConfig {
     pub(crate) timeout: Duration,
     pub(crate) job_retry_period: Duration,
     pub(crate) dialer: Option<Dialer>,
+    pub(crate) ignores_environment: bool,
 }
 
 /// Connects to a host and a port, or returns why not.
@@ -56,6 +57,7 @@ impl StoreConfig {
             timeout: DEFAULT_TIMEOUT,
             job_retry_period: DEFAULT_JOB_RETRY_PERIOD,
             dialer: None,
+            ignores_environment: false,
         })
     }
 
@@ -75,13 +77,13 @@ impl StoreConfig {
         store.with_options(config.leat_iceberg_options.as_deref().unwrap_or_default()).map(Some)
     }
 
-    /// Replaces the options, and the credentials of the environment.
+    /// Replaces the options and the environment, which are for the broker's own stores.
     #[must_use]
     pub fn with_s3_key(mut self, id: &str, secret: &str, session_token: Option<&str>) -> Self {
         let options = [("aws_access_key_id", id), ("aws_secret_access_key", secret)].into_iter();
         let options = options.chain(session_token.map(|token| ("aws_session_token", token)));
         self.options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        self
+        Self { ignores_environment: true, ..self }
     }
 
     /// Opens all connections with `dialer`, which can refuse an address.

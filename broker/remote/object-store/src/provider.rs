@@ -65,8 +65,8 @@ fn s3(config: &StoreConfig, endpoint: Option<&str>) -> Result<AmazonS3Builder> {
     let options = options(config, |key| matches!(key, S3Key::Client(_) | S3Key::ImdsV1Fallback))?;
     let has_own_key = options.iter().any(|(key, _)| *key == S3Key::AccessKeyId);
     let mut builder = AmazonS3Builder::new();
-    for (name, value) in
-        crate::config::environment().filter(|(name, value)| name.starts_with("aws_") && !value.is_empty())
+    for (name, value) in crate::config::environment()
+        .filter(|(name, value)| name.starts_with("aws_") && !value.is_empty() && !config.ignores_environment)
     {
         match name.parse() {
             // They belong to the environment's key.

@@ -454,6 +454,10 @@ async fn warn_if_shorter_retention(
     output: &str,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
+    // The results of a sink stay in the other system.
+    if server.image().connector(output).is_some() {
+        return Ok(());
+    }
     let config = |name| server.image().topic(name).map(|it| TopicConfig::resolve(&it.configs, &server.config()));
     let source_ms = config(source).and_then(|config| config.retention_ms).unwrap_or(u64::MAX);
     let Some(ms) = config(output).and_then(|it| it.age_max_ms()).filter(|ms| *ms < source_ms) else { return Ok(()) };

@@ -182,15 +182,21 @@ impl Executor<'_> {
         boxed(self.run(statement, None, None)).await
     }
 
-    /// Creates a sink and its pipeline, or neither.
+    /// Creates a sink and then its pipeline.
     async fn create_sink(&mut self, statement: &Statement, create: &CreateAs) -> Result<(), ScriptError> {
         connectors::query::check(create)?;
         let plan = boxed(prepare(self.context(&self.settings), self.catalog(), statement, None, false)).await?;
         self.authorizer.check(&plan.catalog, &plan.compiled.action)?;
         let Action::Create { definition, already_exists: false, .. } = &plan.compiled.action else {
-            return self.out.send(Event::Done(format!("{} already exists.", create.name.text))).await;
+            let (name, image) = (&create.name.text, self.pipelines.server.image());
+            let sink = plan.catalog.definitions.find(&create.name).and_then(|it| image.connector(&it.name));
+            // As after a broker has failed between the two steps.
+            let is_unused = sink.is_some_and(|it| image.pipeline_writing_to(it.topic_id()).is_none());
+            let remedy = if is_unused { " No pipeline writes it: INSERT INTO starts one." } else { "" };
+            return self.out.send(Event::Done(format!("{name} already exists.{remedy}"))).await;
         };
-        let expansion = connectors::query::expand(self.context(&self.settings), self.catalog(), statement, create, definition);
+        let expansion =
+            connectors::query::expand(self.context(&self.settings), self.catalog(), statement, create, definition);
         let [declaration, insertion, removal] = boxed(expansion).await?;
         boxed(self.run(&declaration, None, None)).await?;
         let outcome = boxed(self.run(&insertion, None, None)).await;

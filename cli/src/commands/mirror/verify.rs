@@ -49,7 +49,10 @@ pub(super) async fn run(args: Args) -> Result<()> {
         config = config.set(key, value)?;
     }
     let config = config.isolation_level(IsolationLevel::ReadCommitted).auto_offset_reset(OffsetReset::Earliest);
-    let (source, copy) = (config.build().await.context("the source")?, args.connection.consumer().await?);
+    // A fetch that waits at the end of one partition would delay the next.
+    let (key, value) = ("fetch.max.wait.ms", "1");
+    let source = config.set(key, value)?.build().await.context("the source")?;
+    let copy = args.connection.consumer_with(&[("auto.offset.reset", "none"), ("group.id", ""), (key, value)]).await?;
     let (mut out, mut differences) = (Out::stdout(), 0);
     let topics = Vec::from_iter(mirror.topics.iter().filter(|it| patterns.is_empty() || patterns.is_match(&it.name)));
     if topics.is_empty() {

@@ -121,7 +121,7 @@ export default function render({ root, signal }) {
     empty: emptyState({
       icon: "connector",
       title: "No connectors yet",
-      message: "CREATE TABLE starts one, with 'connector' = 'postgres-cdc', 'rabbitmq', 'jdbc' or 'http'.",
+      message: "CREATE TABLE starts one, with 'connector' = 'postgres-cdc', 'rabbitmq', 'jdbc', 'http' or 'iceberg'.",
     }),
   });
   const view = liveView({

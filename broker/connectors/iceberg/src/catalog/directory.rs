@@ -53,6 +53,15 @@ impl Directory {
         format!("{}/metadata/version-hint.text", self.prefix)
     }
 
+    /// Writers with different codecs would not see each other's commits.
+    fn compressed(&self) -> Error {
+        Error::Fatal(format!(
+            "the Iceberg table {} has compressed metadata, which needs a catalog; set its write.metadata.compression-codec \
+             to none, and then delete its *.gz.metadata.json",
+            self.prefix
+        ))
+    }
+
     async fn exists(&self, version: u64) -> Result<bool> {
         Ok(self.storage.store.size(&self.name(version)).await.map_err(unavailable)?.is_some())
     }
@@ -66,6 +75,10 @@ impl Directory {
         // A deposed writer can leave a hint or a version whose successors have been deleted.
         if self.version == 0 || !self.exists(version).await? {
             let objects = self.storage.store.list(&format!("{}/metadata", self.prefix)).await.map_err(unavailable)?;
+            if objects.iter().any(|it| it.name.ends_with(".gz.metadata.json") || it.name.ends_with(".metadata.json.gz"))
+            {
+                return Err(self.compressed());
+            }
             version = objects.iter().filter_map(|it| self.version_of(&it.name)).max().unwrap_or(0);
         }
         while self.exists(version.saturating_add(1)).await? {
@@ -89,6 +102,10 @@ impl Directory {
 
     async fn publish(&mut self, metadata: &mut Metadata) -> Result<()> {
         self.check_store().await?;
+        let compressed = self.name(self.version + 1).replace(".metadata.json", ".gz.metadata.json");
+        if self.storage.store.size(&compressed).await.map_err(unavailable)?.is_some() {
+            return Err(self.compressed());
+        }
         metadata.last_updated_ms = metadata.last_updated_ms.max(now_ms());
         let text = serde_json::to_vec(metadata).map_err(|error| Error::Fatal(error.to_string()))?;
         let is_created = self.storage.store.create(&self.name(self.version + 1), text.into()).await;

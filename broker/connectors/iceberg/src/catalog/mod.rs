@@ -29,6 +29,11 @@ pub(crate) trait Catalog {
     /// may have taken effect, or may yet.
     async fn commit(&mut self, base: &Metadata, updates: Vec<Update>) -> Result<Metadata>;
 
+    /// Whether a commit succeeds after changes other than those of the main branch.
+    fn merges_commits(&self) -> bool {
+        false
+    }
+
     /// Completes a commit that was interrupted, and deletes nothing.
     async fn repair(&mut self) -> Result<()> {
         Ok(())

@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 
 use super::Catalog;
-use super::session::{Session, origin};
+use super::session::{Session, addresses, origin};
 use crate::format::metadata::{MAIN, Metadata, Update};
 use crate::settings::Settings;
 use crate::storage::{Storage, s3_bucket};
@@ -59,6 +59,9 @@ impl<'a> Rest<'a> {
         if namespace.iter().chain([&settings.table]).any(|it| it.trim_matches('.').is_empty()) {
             return Err(Error::fatal("'catalog-table' and each level of 'catalog-database' need a name"));
         }
+        for (host, port) in addresses(options)? {
+            cx.dialer.check(&host, port).await?;
+        }
         let mut session = Session::new(cx.dialer, options)?;
         let query = options.get("warehouse").map_or_else(String::new, |it| format!("?warehouse={}", encode(it)));
         let config = session.request(&format!("config{query}"), None).await?.into_result("get the configuration")?;
@@ -97,7 +100,7 @@ impl<'a> Rest<'a> {
     }
 
     /// Never with the broker's credentials, since the statement has chosen the catalog.
-    fn open_store(&self, location: &str, properties: &Properties) -> Result<Storage> {
+    async fn open_store(&self, location: &str, properties: &Properties) -> Result<Storage> {
         let get = |key: &str| properties.get(key).map(String::as_str);
         let (Some(bucket), Some(key), Some(secret)) =
             (s3_bucket(location), get("s3.access-key-id"), get("s3.secret-access-key"))
@@ -111,7 +114,8 @@ impl<'a> Rest<'a> {
         };
         let region = get("s3.region").or(get("client.region")).unwrap_or("us-east-1");
         let endpoint = get("s3.endpoint").map_or_else(|| format!("https://s3.{region}.amazonaws.com"), str::to_owned);
-        origin(&endpoint, "s3.endpoint")?;
+        let origin = origin(&endpoint, "s3.endpoint")?;
+        self.dialer.check(&origin.host, origin.port).await?;
         let config = StoreConfig::new(&format!("s3://{bucket}"), Some(&endpoint), Some(region));
         let config = config.map_err(|error| Error::Fatal(error.to_string()))?;
         let dialer = self.dialer.clone();
@@ -147,7 +151,7 @@ impl Catalog for Rest<'_> {
         {
             return Ok(storage.clone());
         }
-        let storage = self.open_store(&table.location, &properties)?;
+        let storage = self.open_store(&table.location, &properties).await?;
         Ok(self.storage.insert((storage, properties, Instant::now())).0.clone())
     }
 
@@ -170,6 +174,10 @@ impl Catalog for Rest<'_> {
             response if response.status == StatusCode::NOT_FOUND && refusal.is_err() => refusal.map(drop),
             response => response.into_result("create the table").map(drop),
         }
+    }
+
+    fn merges_commits(&self) -> bool {
+        true
     }
 
     async fn commit(&mut self, base: &Metadata, updates: Vec<Update>) -> Result<Metadata> {

@@ -67,7 +67,6 @@ pub(super) struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub(super) fn new(dialer: &'a Dialer, options: &'a Options) -> Result<Session<'a>> {
-        addresses(options)?;
         let base = format!("{}/v1", options.require("uri")?.trim_end_matches('/'));
         Ok(Session { dialer, options, base, token: None, idle: None })
     }

@@ -7,7 +7,7 @@ use crate::now_ms;
 use crate::settings::Settings;
 
 /// `added` is the number of snapshots that the same commit adds.
-pub(crate) fn expire(table: &Metadata, settings: &Settings, added: usize) -> Option<Update> {
+pub(crate) fn expire(table: &Metadata, settings: &Settings, added: usize) -> Vec<Update> {
     let oldest_ms = now_ms().saturating_sub(settings.snapshot_age_max.as_millis() as i64);
     let mut expired =
         BTreeSet::from_iter(table.snapshots.iter().filter(|it| it.timestamp_ms < oldest_ms).map(|it| it.snapshot_id));
@@ -19,5 +19,6 @@ pub(crate) fn expire(table: &Metadata, settings: &Settings, added: usize) -> Opt
     }
     expired.retain(|id| Some(*id) != table.head_id());
     let is_allowed = settings.maintains && super::can_collect_garbage(table);
-    (is_allowed && !expired.is_empty()).then(|| Update::RemoveSnapshots { snapshot_ids: expired.into_iter().collect() })
+    // Older catalogs take one id per update.
+    expired.into_iter().filter(|_| is_allowed).map(|id| Update::RemoveSnapshots { snapshot_ids: vec![id] }).collect()
 }

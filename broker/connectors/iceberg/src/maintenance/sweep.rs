@@ -1,11 +1,14 @@
 //! Finds the files that Leat has written and that nothing has referred to for two sweeps. A reader
 //! of an expired snapshot has the time between those.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
+use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leat_connector_api::Result;
+use parking_lot::Mutex;
+use uuid::Uuid;
 
 use crate::now_ms;
 use crate::settings::DAY;
@@ -17,40 +20,50 @@ use crate::table::names::Author;
 /// No sink commits a file that is older than a day.
 const OTHER_SINK_AGE_MS: i64 = 3 * DAY.as_millis() as i64;
 
-#[derive(Default)]
-pub(crate) struct Sweeper {
-    /// What the last sweep has found unreferenced.
-    candidates: HashSet<String>,
-}
+/// What a sink has found is forgotten after this long, in case it has moved or is gone.
+const MEMORY_TIME: Duration = DAY.saturating_mul(30);
+
+/// For each sink, when its last sweep ended and what that found unreferenced. It outlives a run, since
+/// other writers can restart a sink more often than it sweeps.
+#[derive(Debug, Default)]
+pub(crate) struct Sweeper(Mutex<HashMap<Uuid, (Instant, HashSet<String>)>>);
 
 impl Sweeper {
+    pub(crate) fn is_due(&self, sink: Uuid, interval: Duration) -> bool {
+        self.0.lock().get(&sink).is_none_or(|last| last.0.elapsed() >= interval)
+    }
+
     /// Returns names in the store, in the order in which to delete them. The sink has no uncommitted file.
-    pub(crate) async fn garbage(&mut self, table: &OpenTable<'_>) -> Result<Vec<String>> {
-        if !super::can_collect_garbage(&table.metadata) {
-            self.candidates.clear();
-            return Ok(Vec::new());
-        }
-        let (referenced, mut garbage) = (Referenced::find(table).await?, Vec::new());
-        for directory in ["data", "metadata"] {
-            let location = format!("{}/{directory}", table.metadata.location);
-            for object in table.storage.store.list(table.storage.name(&location)?).await.map_err(unavailable)? {
-                let version = table.catalog.obsolete_version(&object.name);
-                let is_own = match table.names.author(&object.name) {
-                    Author::ThisSink => true,
-                    Author::OtherSink => now_ms().saturating_sub(object.modified_ms) > OTHER_SINK_AGE_MS,
-                    Author::Unknown => version.is_some(),
-                };
-                if is_own && !referenced.contains(&object.name) {
-                    garbage.push((version, object.name));
-                }
-            }
-        }
-        garbage.sort_unstable();
-        let (old, new): (Vec<_>, Vec<_>) =
-            garbage.into_iter().map(|it| it.1).partition(|it| self.candidates.contains(it));
-        self.candidates = new.into_iter().collect();
+    pub(crate) async fn garbage(&self, sink: Uuid, table: &OpenTable<'_>) -> Result<Vec<String>> {
+        let unreferenced =
+            if super::can_collect_garbage(&table.metadata) { unreferenced(table).await? } else { Vec::new() };
+        let mut sweeps = self.0.lock();
+        let candidates = sweeps.remove(&sink).map(|last| last.1).unwrap_or_default();
+        let (old, new): (Vec<_>, Vec<_>) = unreferenced.into_iter().partition(|it| candidates.contains(it));
+        sweeps.retain(|_, last| last.0.elapsed() < MEMORY_TIME);
+        sweeps.insert(sink, (Instant::now(), new.into_iter().collect()));
         Ok(old)
     }
+}
+
+async fn unreferenced(table: &OpenTable<'_>) -> Result<Vec<String>> {
+    let (referenced, mut garbage) = (Referenced::find(table).await?, Vec::new());
+    for directory in ["data", "metadata"] {
+        let location = format!("{}/{directory}", table.metadata.location);
+        for object in table.storage.store.list(table.storage.name(&location)?).await.map_err(unavailable)? {
+            let version = table.catalog.obsolete_version(&object.name);
+            let is_own = match table.names.author(&object.name) {
+                Author::ThisSink => true,
+                Author::OtherSink => now_ms().saturating_sub(object.modified_ms) > OTHER_SINK_AGE_MS,
+                Author::Unknown => version.is_some(),
+            };
+            if is_own && !referenced.contains(&object.name) {
+                garbage.push((version, object.name));
+            }
+        }
+    }
+    garbage.sort_unstable();
+    Ok(garbage.into_iter().map(|it| it.1).collect())
 }
 
 /// The hashes of file names, without their directories. A collision only keeps a file.

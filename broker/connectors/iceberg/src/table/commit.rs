@@ -50,10 +50,14 @@ impl OpenTable<'_> {
         mut change: Change,
         checkpoint: &Checkpoint,
         is_pinned: bool,
-        expire: impl Fn(&Self) -> Option<Update>,
+        expire: impl Fn(&Self) -> Vec<Update>,
     ) -> Result<()> {
         self.write_deletes(&mut change).await?;
         let is_pinned = is_pinned || !change.removed.is_empty();
+        // A tag may have been created since the last look.
+        if self.catalog.merges_commits() && !expire(self).is_empty() {
+            self.refresh(is_pinned).await?;
+        }
         let (mut staged, mut attempt) = (self.stage(&change, checkpoint).await?, 0);
         let latest = loop {
             let position = staged.snapshot.summary.iter().filter(|(key, _)| **key == self.position_key);

@@ -45,6 +45,8 @@ pub(crate) struct LiveFile {
 pub(crate) struct Files {
     pub(super) manifests: Vec<Manifest>,
     pub(crate) live: BTreeMap<FileId, LiveFile>,
+    /// The data files that were found in the table, until the sink has read their keys.
+    pub(crate) unindexed: Vec<FileId>,
 }
 
 impl LiveFile {
@@ -110,9 +112,36 @@ impl Files {
             live.extend(entries.iter().map(|it| (names.next_id(), LiveFile::new(it, manifest.spec_id, path.clone()))));
         }
         drop(reads);
-        let mut files = Files { manifests, live };
+        let mut files = Files { manifests, live, unindexed: Vec::new() };
+        files.unindexed = files.data().map(|it| it.0).collect();
         files.load_deletes(storage).await?;
         Ok(files)
+    }
+
+    /// Moves on to the current snapshot if that only adds data files. Otherwise the files are unusable.
+    pub(super) async fn follow_appends(&mut self, storage: &Storage, table: &Metadata, names: &Names) -> Result<bool> {
+        let Some(snapshot) = table.head() else { return Ok(false) };
+        let manifests = read_manifest_list(storage, snapshot).await?;
+        let paths = |manifests: &[Manifest]| BTreeSet::from_iter(manifests.iter().map(|it| it.path.clone()));
+        let (old, new) = (paths(&self.manifests), paths(&manifests));
+        let moved = self.live.iter().filter(|(_, it)| !new.contains(&*it.manifest));
+        let mut moved: HashMap<String, FileId> = moved.map(|(id, it)| (it.path.clone(), *id)).collect();
+        for manifest in manifests.iter().filter(|it| !old.contains(&it.path)) {
+            let path = Arc::<str>::from(manifest.path.as_str());
+            for entry in read_manifest(storage, table, manifest).await? {
+                match moved.remove(&entry.file.path) {
+                    Some(id) => _ = self.live.entry(id).and_modify(|it| it.manifest = path.clone()),
+                    None if entry.file.content == Content::Data => {
+                        let id = names.next_id();
+                        self.live.insert(id, LiveFile::new(&entry, manifest.spec_id, path.clone()));
+                        self.unindexed.push(id);
+                    }
+                    None => return Ok(false),
+                }
+            }
+        }
+        self.manifests = manifests;
+        Ok(moved.is_empty())
     }
 
     async fn load_deletes(&mut self, storage: &Storage) -> Result<()> {

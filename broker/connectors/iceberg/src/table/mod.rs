@@ -33,7 +33,7 @@ fn changed() -> Error {
 }
 
 impl OpenTable<'_> {
-    /// Follows other writers. With `is_pinned`, the sink depends on the table's files, and fails if those have changed.
+    /// Follows other writers. With `is_pinned`, the sink depends on the table's files, and fails unless others have only appended.
     pub(crate) async fn refresh(&mut self, is_pinned: bool) -> Result<()> {
         let latest = self.load().await?;
         self.follow(latest, is_pinned).await
@@ -50,11 +50,15 @@ impl OpenTable<'_> {
         let position = |it: &Metadata| {
             (it.properties.get(&self.position_key).cloned(), Checkpoint::rollback(it, &self.position_key))
         };
-        let has_moved = latest.head_id() != self.metadata.head_id();
-        if !self.has_layout_of(&latest) || position(&latest) != position(&self.metadata) || (has_moved && is_pinned) {
+        if !self.has_layout_of(&latest) || position(&latest) != position(&self.metadata) {
             return Err(changed());
         }
-        if has_moved {
+        if latest.head_id() != self.metadata.head_id()
+            && !self.files.follow_appends(&self.storage, &latest, &self.names).await?
+        {
+            if is_pinned {
+                return Err(changed());
+            }
             self.files = Files::load(&self.storage, &latest, &self.names).await?;
         }
         self.metadata = latest;

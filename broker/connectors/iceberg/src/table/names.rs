@@ -49,21 +49,26 @@ impl Names {
     }
 
     pub(crate) fn data_file(&self, id: FileId) -> String {
-        self.path("data", id, "parquet")
+        format!("{}/data/{}-{id}.parquet", self.location, self.signature())
     }
 
+    /// Some stores accept only a UUID as the name.
     pub(crate) fn new_manifest(&self) -> String {
-        self.path("metadata", self.next_id(), "avro")
+        let name = Uuid::from_u64_pair(self.writer_id, self.next_id());
+        format!("{}/metadata/{}/{name}.avro", self.location, self.signature())
     }
 
-    fn path(&self, directory: &str, id: FileId, extension: &str) -> String {
-        let Names { location, table, sink, writer_id, .. } = self;
-        format!("{location}/{directory}/{PREFIX}{table}-{}-{writer_id:x}-{id}.{extension}", sink.simple())
+    fn signature(&self) -> String {
+        format!("{PREFIX}{}-{}-{:x}", self.table, self.sink.simple(), self.writer_id)
     }
 
     pub(crate) fn author(&self, path: &str) -> Author {
-        let name = path.rsplit('/').next().and_then(|it| it.strip_prefix(PREFIX)).unwrap_or_default();
-        let [table, sink, writer, _] = Vec::from_iter(name.split('-'))[..] else { return Author::Unknown };
+        let name = path
+            .rsplit('/')
+            .nth(path.ends_with(".avro").into())
+            .and_then(|it| it.strip_prefix(PREFIX))
+            .unwrap_or_default();
+        let [table, sink, writer, ..] = Vec::from_iter(name.split('-'))[..] else { return Author::Unknown };
         match (Uuid::try_parse(sink), u64::from_str_radix(writer, 16)) {
             (Ok(sink), Ok(_)) if table == self.table && sink != self.sink => Author::OtherSink,
             (Ok(_), Ok(writer_id)) if table == self.table && writer_id <= self.writer_id => Author::ThisSink,

@@ -63,7 +63,7 @@ impl OpenTable<'_> {
             schema_id: Some(self.metadata.current_schema_id),
             ..Snapshot::default()
         };
-        snapshot.summary.insert(self.position_key.clone(), checkpoint.encode(sequence_number));
+        snapshot.summary.insert(self.position_key.clone(), checkpoint.encode(&self.metadata, &self.position_key));
         let mut groups = BTreeMap::<(bool, i32), (Vec<&Manifest>, Vec<Entry>)>::new();
         for manifest in self.files.manifests.iter().filter(|it| it.live_count() > 0) {
             groups.entry((manifest.has_deletes, manifest.spec_id)).or_default().0.push(manifest);

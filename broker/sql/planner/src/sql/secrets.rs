@@ -41,7 +41,9 @@ pub fn is_secret(key: &str, value: &str) -> bool {
     match value.split_once("://").filter(|(scheme, _)| is_scheme(scheme)) {
         Some((_, rest)) if rest.contains(['@', '%']) || rest.split(['?', ';']).skip(1).any(has_secret_word) => true,
         // The URL of a webhook is its credential.
-        Some((scheme, _)) if scheme.starts_with("ht") => !key.contains("confluent") && !key.contains("registry"),
+        Some((scheme, _)) if scheme.starts_with("ht") => {
+            !["confluent", "registry", "s3.endpoint", "oauth2-server"].iter().any(|it| key.contains(it))
+        }
         Some(_) => false,
         None => key == "url" || key == "uri",
     }

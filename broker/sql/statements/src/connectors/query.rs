@@ -37,10 +37,13 @@ pub(crate) async fn expand(
     let (head, query) = sql::split_query(&statement.text)?;
     let name = if create.name.quoted { sql::quote_identifier(&create.name.text) } else { create.name.text.clone() };
     let parse = |text: String| {
-        let parsed = sql::parse(&text)?.pop().ok_or_else(|| Failure::new(ErrorKind::Internal, "the statement is empty"));
+        let parsed = sql::parse_with(&text, catalog.definitions.types())?
+            .pop()
+            .ok_or_else(|| Failure::new(ErrorKind::Internal, "the statement is empty"));
         parsed.map(|it| Statement { parameters: statement.parameters.clone(), ..it })
     };
-    let (insertion, removal) = (parse(format!("INSERT INTO {name} {query}"))?, parse(format!("DROP TABLE {name} DELETE TOPIC"))?);
+    let (insertion, removal) =
+        (parse(format!("INSERT INTO {name} {query}"))?, parse(format!("DROP TABLE {name} DELETE TOPIC"))?);
     let check = async |key: &[usize]| {
         let (declaration, mut catalog) = (parse(sql::with_physical_columns(head, &columns, key)?)?, catalog.clone());
         let plan = boxed(prepare(cx, catalog.clone(), &declaration, None, false)).await?;
@@ -52,13 +55,14 @@ pub(crate) async fn expand(
     let declaration = match (check(&[]).await?, key.filter(|it| !it.is_empty())) {
         (Ok(declaration), _) => declaration,
         (Err(_), Some(key)) => check(&key).await??,
-        (Err(_), None) => {
+        (Err(ScriptError::Failed(failure)), None) if failure.message.contains("has no primary key") => {
             let message = format!(
                 "the query replaces rows, and no selected columns identify them; select its key, or create a \
                  materialized view and CREATE TABLE {name} FROM that"
             );
             return Err(Failure::new(ErrorKind::Invalid, message).into());
         }
+        (Err(error), None) => return Err(error),
     };
     Ok([declaration, insertion, removal])
 }

@@ -137,6 +137,10 @@ fn incompatible_part(old: &Definition, new: &Definition, can_widen: bool) -> Opt
 fn is_wider(new: &LogicalType, old: &LogicalType) -> bool {
     match (new, old) {
         (LogicalType::Array(new), LogicalType::Array(old)) => is_wider(new, old),
+        (LogicalType::Map(key, new), LogicalType::Map(old_key, old)) => key == old_key && is_wider(new, old),
+        (LogicalType::Struct(new), LogicalType::Struct(old)) => old
+            .iter()
+            .all(|(name, old)| new.iter().any(|new| new.0 == *name && (new.1 == *old || is_wider(&new.1, old)))),
         (LogicalType::Decimal(precision, scale), LogicalType::Decimal(old_precision, old_scale)) => {
             scale >= old_scale && precision.saturating_sub(*scale) >= old_precision.saturating_sub(*old_scale)
         }
