@@ -3,6 +3,7 @@
 use std::collections::{HashSet, VecDeque};
 
 use bytes::Bytes;
+use leat_legacy::message_set::{is_message_set, stored_batches};
 use leat_protocol::messages::fetch::PartitionData;
 use leat_protocol::records::{self, BatchError, BatchHeader, Marker};
 
@@ -19,8 +20,8 @@ pub(crate) fn committed(data: &PartitionData, offset: i64) -> (VecDeque<Batch>, 
     let mut aborted = Vec::from_iter(data.aborted_transactions.iter().flatten());
     aborted.sort_by_key(|it| std::cmp::Reverse(it.first_offset));
     let (mut aborting, mut batches) = (HashSet::new(), VecDeque::new());
-    for batch in records::split(&bytes) {
-        let (header, bytes) = match batch.and_then(|(_, bytes)| Ok((records::check(&bytes)?, bytes))) {
+    for batch in split(bytes, offset) {
+        let (header, bytes) = match batch.and_then(|bytes| Ok((records::check(&bytes)?, bytes))) {
             Ok(batch) => batch,
             Err(BatchError::Truncated { .. }) => break,
             Err(error) => return (batches, Some(error)),
@@ -38,4 +39,24 @@ pub(crate) fn committed(data: &PartitionData, offset: i64) -> (VecDeque<Batch>, 
         }
     }
     (batches, None)
+}
+
+/// The batches of a response, up to the first error. Messages from before Kafka 0.11 are converted.
+fn split(mut rest: Bytes, offset: i64) -> Vec<Result<Bytes, BatchError>> {
+    let mut batches = Vec::new();
+    while !rest.is_empty() && batches.last().is_none_or(Result::is_ok) {
+        let mut unread = &rest[..];
+        if is_message_set(unread) {
+            match stored_batches(&mut unread, offset) {
+                Ok(_) if unread.len() == rest.len() => break,
+                Ok(converted) => batches.extend(converted.into_iter().map(Ok)),
+                Err(error) => batches.push(Err(error)),
+            }
+        } else if let Some(batch) = records::split(&rest).next() {
+            unread = &rest[batch.as_ref().map_or(0, |(_, bytes)| bytes.len())..];
+            batches.push(batch.map(|(_, bytes)| bytes));
+        }
+        rest = rest.slice(rest.len() - unread.len()..);
+    }
+    batches
 }

@@ -152,7 +152,7 @@ impl<'a> Follower<'a> {
         self.appender.flush().await?;
         match self.error.as_ref().filter(|_| update.is_none()) {
             Some(BatchError::Magic(magic)) => Err(Failure::Stop(format!(
-                "offset {} has the message format {magic}, from before Kafka 0.11; create the mirror with a later --from",
+                "offset {} has the message format {magic}, which this release does not know; upgrade Leat",
                 self.fetch_offset()
             ))),
             Some(error) => {

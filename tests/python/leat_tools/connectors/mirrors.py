@@ -1,10 +1,13 @@
 """`leat mirror`, with Leat and Apache Kafka as sources. migration.py follows its manual."""
 
+import gzip
 import json
 import re
 import shutil
+import struct
 import subprocess
 import time
+import zlib
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -410,3 +413,33 @@ def test_a_source_with_tls_and_scram_needs_only_read_permissions(rig: Rig) -> No
     assert "2 records equal" in leat.command("mirror", "verify", "m", "--source-config", file) and offset(leat, "g") == 1
     (password,) = re.findall(r'password="([^"]+)"', file.read_text())
     assert not any(password.encode() in path.read_bytes() for path in leat.directory.rglob("*") if path.is_file() and path.name != "reserve")
+
+
+def old_message(position: int, magic: int, value: bytes, codec: int = 0) -> bytes:
+    timestamp = struct.pack(">q", 1_400_000_000_000 + position) if magic else b""
+    body = bytes([magic, codec]) + timestamp + struct.pack(">ii", -1, len(value)) + value
+    return struct.pack(">qiI", position, len(body) + 4, zlib.crc32(body)) + body
+
+
+def test_messages_from_before_kafka_0_11_keep_their_offsets(rig: Rig) -> None:
+    def wrapper(last: int, magic: int, inner: list[int]) -> bytes:
+        return old_message(last, magic, gzip.compress(b"".join(old_message(each, magic, b"wrapped %d" % each) for each in inner)), codec=1)
+
+    source = Kafka(rig)
+    source.command("topic", "create", "t")
+    produce(source, "t", range(1))
+    source.kill()
+    [segment] = source.directory.glob("1/**/t-0/*.log")
+    plain = b"".join(old_message(each, 1, b"x" * 1000) for each in range(100_000, 112_000))
+    segment.write_bytes(old_message(0, 0, b"a") + wrapper(4, 0, [2, 4]) + old_message(5, 1, b"b") + wrapper(13, 1, [0, 1, 3]) + plain)
+    for stale in segment.parent.glob("*"):
+        if stale.suffix in (".index", ".timeindex", ".snapshot") or stale.name == "leader-epoch-checkpoint":
+            stale.unlink()
+    source.start()
+    produce(source, "t", range(3))
+    rig.leat.command("mirror", "create", "m", "--source", source.bootstrap, "--topics", "t")
+    wait_until("all is copied", lambda: len(records(rig.leat, "t")) == 12_010, retry_on=CommandError)
+    copied = records(rig.leat, "t")
+    assert [each["offset"] for each in copied] == [0, 2, 4, 5, 10, 11, 13, *range(100_000, 112_003)]
+    assert [each["value"] for each in copied[:7]] == ["a", "wrapped 2", "wrapped 4", "b", "wrapped 0", "wrapped 1", "wrapped 3"]
+    assert [each["timestamp"] for each in copied[2:5]] == [-1, 1_400_000_000_005, 1_400_000_000_000]

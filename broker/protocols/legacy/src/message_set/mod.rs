@@ -13,9 +13,11 @@
 mod down;
 mod lz4;
 mod message;
+mod stored;
 mod up;
 
 pub use self::down::{DownConverter, Limits};
+pub use self::stored::stored_batches;
 pub use self::up::{is_message_set, to_batch};
 
 /// A message format. The number is the magic byte.

@@ -21,36 +21,48 @@ pub fn is_message_set(records: &[u8]) -> bool {
 /// stream processors have no event time for it.
 pub fn to_batch(mut set: &[u8], decompressed_bytes_max: usize, now_ms: i64) -> Result<Bytes, BatchError> {
     let first = Message::read(&mut set).map_err(|reason| BatchError::Record { index: 0, reason })?;
-    let mut converter =
-        UpConverter { builder: Builder::new(first.codec, None), decompressed_bytes_max, decompressed_bytes: 0, now_ms };
-    converter.push_outer(&first)?;
+    let (mut builder, mut unwrapper) = (Builder::new(first.codec, None), Unwrapper::new(decompressed_bytes_max));
+    let mut push = |message: &Message<'_>| {
+        let timestamp = if message.timestamp == NO_TIMESTAMP { now_ms } else { message.timestamp };
+        builder.push(timestamp, message.key, message.value, &[]);
+    };
+    unwrapper.unwrap(&first, &mut push)?;
     while !set.is_empty() {
-        let message = converter.read(&mut set)?;
-        converter.push_outer(&message)?;
+        let message = unwrapper.read(&mut set)?;
+        unwrapper.unwrap(&message, &mut push)?;
     }
-    converter.builder.finish()
+    builder.finish()
 }
 
-struct UpConverter {
-    builder: Builder,
+/// Takes the messages off their wrappers.
+pub(super) struct Unwrapper {
     decompressed_bytes_max: usize,
     decompressed_bytes: usize,
-    now_ms: i64,
+    count: i32,
 }
 
-impl UpConverter {
-    fn read<'a>(&self, set: &mut &'a [u8]) -> Result<Message<'a>, BatchError> {
+impl Unwrapper {
+    pub(super) fn new(decompressed_bytes_max: usize) -> Unwrapper {
+        Unwrapper { decompressed_bytes_max, decompressed_bytes: 0, count: 0 }
+    }
+
+    pub(super) fn read<'a>(&self, set: &mut &'a [u8]) -> Result<Message<'a>, BatchError> {
         Message::read(set).map_err(|reason| self.invalid(reason))
     }
 
     fn invalid(&self, reason: &'static str) -> BatchError {
-        BatchError::Record { index: self.builder.len() as i32, reason }
+        BatchError::Record { index: self.count, reason }
     }
 
-    /// Appends a message of the outer set, or the messages that it wraps.
-    fn push_outer(&mut self, outer: &Message<'_>) -> Result<(), BatchError> {
+    /// Visits a message of the outer set, or the messages that it wraps, with their effective timestamps.
+    pub(super) fn unwrap(
+        &mut self,
+        outer: &Message<'_>,
+        mut visit: impl FnMut(&Message<'_>),
+    ) -> Result<(), BatchError> {
         if outer.codec == Compression::None {
-            self.push(outer, outer.timestamp);
+            self.count += 1;
+            visit(outer);
             return Ok(());
         }
         let decompressed = self.decompress(outer)?;
@@ -70,14 +82,10 @@ impl UpConverter {
                 TimestampType::LogAppendTime => outer.timestamp,
                 TimestampType::CreateTime => inner.timestamp,
             };
-            self.push(&inner, timestamp);
+            self.count += 1;
+            visit(&Message { timestamp, ..inner });
         }
         Ok(())
-    }
-
-    fn push(&mut self, message: &Message<'_>, timestamp: i64) {
-        let timestamp = if timestamp == NO_TIMESTAMP { self.now_ms } else { timestamp };
-        self.builder.push(timestamp, message.key, message.value, &[]);
     }
 
     fn decompress(&mut self, wrapper: &Message<'_>) -> Result<Vec<u8>, BatchError> {
