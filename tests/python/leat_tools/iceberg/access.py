@@ -1,16 +1,18 @@
 """Authentication, the allow list, and stores that are down."""
 
+import base64
 import json
 import os
 from unittest.mock import patch
 
-from ..sql_client import StatementError
-from ..tiering.minio import SECRET
+from ..leat import Leat
+from ..ports import free_address
+from ..tiering.minio import CREDENTIALS, SECRET
 from ..wait import wait_until
 from .catalog_proxy import Authority
 from .lakes import store_options
 from .rig import Rig
-from .sink import Sink, Workload, declare, workloads
+from .sink import Sink, Workload, append, declare, workloads
 
 CLIENT_SECRET = "s3cr3t+&=:9d41"
 CREDENTIAL = {"credential": f"leat:{CLIENT_SECRET}"}
@@ -104,11 +106,9 @@ def test_the_allow_list_covers_the_catalog_its_token_server_and_its_store(rig: R
     catalog.table_config = store_options(unlisted.port)
     lake.options = {key: value for key, value in lake.options.items() if not key.startswith("s3.")}
     # This store is known only once the table exists.
-    try:
-        Sink(rig, leat, lake, "d").read_from("input")
-        error = wait_until("the sink has an error", lambda: leat.connectors()["d"]["error"])
-    except StatementError as refusal:
-        error = str(refusal)
+    append(leat, "input", [{"id": 1}])
+    sink = Sink(rig, leat, lake, "d")
+    error = sink.refusal(lambda: sink.read_from("input"))
     assert "leat.connector.allowed.hosts" in error, error
     assert not token_server.requests and not unlisted.connections
 
@@ -136,3 +136,35 @@ def test_a_store_that_is_down_delays_only_its_sinks(rig: Rig) -> None:
         for sink in delayed:
             sink.finish()
     assert not any(SECRET in log for log in rig.logs().values())
+
+
+def test_the_brokers_variables_do_not_reach_the_store_of_a_catalog(rig: Rig) -> None:
+    """Readers could not decrypt files that have the broker's key, and the store would refuse its credentials."""
+    variables = {
+        "AWS_ACCESS_KEY_ID": "broker", "AWS_SECRET_ACCESS_KEY": "broker", "AWS_SESSION_TOKEN": "broker",
+        "AWS_SERVER_SIDE_ENCRYPTION": "sse-c", "AWS_SSE_CUSTOMER_KEY_BASE64": base64.b64encode(b"k" * 32).decode(),
+    }
+    lake = rig.in_catalog()
+    with patch.dict(os.environ, variables):
+        leat = rig.writers(lake)
+    Workload(rig, leat, lake, "keyed").finish()
+
+
+def test_the_brokers_credentials_are_not_used_for_another_location(rig: Rig) -> None:
+    lake, store = rig.in_catalog(), rig.proxy(rig.shared.seaweedfs.store_port)
+    with patch.dict(os.environ, CREDENTIALS):
+        leat = rig.writers(rig.in_bucket())
+    lake.options = {key: value for key, value in lake.options.items() if "access-key" not in key}
+    sink = Sink(rig, leat, lake, "lake", {"s3.endpoint": f"http://127.0.0.1:{store.port}"})
+    assert "s3.access-key-id" in sink.refusal(lambda: leat.sql(f"CREATE TABLE lake (id INT) {sink.with_clause}; INSERT INTO lake VALUES (1)"))
+    assert not store.connections
+
+
+def test_tables_must_be_apart_from_backups(rig: Rig) -> None:
+    (inner := rig.directory / "store/inner").mkdir(parents=True)
+    for number, (tables, backups) in enumerate([(inner, inner), (inner, inner.parent), (inner.parent, inner)]):
+        settings = {"leat.iceberg.url": tables, "leat.remote.url": backups.as_uri()}
+        broker = Leat(rig.directory / f"data-{number}", listen=free_address(), settings=settings)
+        rig.callback(broker.stop, kill=True)
+        wait_until("the broker exits", broker.process.poll)
+        assert "overlaps leat.remote.url" in broker.output(), broker.output()

@@ -70,7 +70,7 @@ class HeldCommit:
 
 
 class CatalogProxy:
-    """`requests` has the method, target and status of each request."""
+    """`requests` has the method, target and status of each request, and `updates` the changes of all commits."""
 
     def __init__(self, target_port: int) -> None:
         self.port, self.target_port = free_port(), target_port
@@ -78,6 +78,7 @@ class CatalogProxy:
         self.authority: Authority | None = None
         self.table_config: dict[str, str] = {}
         self.requests: list[tuple[str, str, int | None]] = []
+        self.updates: list[dict[str, Any]] = []
         self._interceptors: dict[str, Interceptor] = {}
         self._server = ThreadingHTTPServer(("127.0.0.1", self.port), partial(_Handler, self))
         threading.Thread(target=self._server.serve_forever, daemon=True).start()
@@ -106,7 +107,9 @@ class CatalogProxy:
         if not target.startswith(root):
             return error(400, "BadRequestException")
         forward = partial(self._forward, method, f"/v1/{target.removeprefix(root)}", body)
-        interceptor = self._interceptors.pop(path.rsplit("/", 1)[1], None) if _adds_rows(body) else None
+        updates = json.loads(body or "{}").get("updates", [])
+        self.updates += updates
+        interceptor = self._interceptors.pop(path.rsplit("/", 1)[1], None) if _adds_rows(updates) else None
         return interceptor(forward) if interceptor else forward()
 
     def _forward(self, method: str, target: str, body: bytes) -> Response:
@@ -119,8 +122,8 @@ class CatalogProxy:
         return response.status, content
 
 
-def _adds_rows(body: bytes) -> bool:
-    summaries = [update["snapshot"]["summary"] for update in json.loads(body or "{}").get("updates", []) if "snapshot" in update]
+def _adds_rows(updates: list[dict[str, Any]]) -> bool:
+    summaries = [update["snapshot"]["summary"] for update in updates if "snapshot" in update]
     return any(summary["operation"] != "replace" and int(summary.get("added-records", 0)) for summary in summaries)
 
 

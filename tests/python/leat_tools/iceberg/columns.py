@@ -11,6 +11,7 @@ import pyarrow as pa
 from ..wait import wait_until
 from .lakes import Lake
 from .rig import Rig
+from .rows import counted
 from .sink import READERS, SMOKE_READERS, Sink, append, declare, upsert
 
 UUIDS = "f79c3e09-677c-4bbd-a479-3f349cb785e7", "00000000-0000-0000-0000-000000000001"
@@ -59,7 +60,9 @@ def write_all_types(rig: Rig, lake: Lake, readers: Sequence[str]) -> None:
     declare(leat, "typed", "id INT PRIMARY KEY, " + ", ".join(f"c{at} {entry[0]}" for at, entry in enumerate(types)))
     sink = Sink(rig, leat, lake, "lake")
     sink.read_from("typed")
-    variants = [[entry[2] for entry in types], [entry[3] for entry in types], [(None, None)] * len(types)]
+    # pyiceberg reads a null list of structs as an empty one, so that comes last.
+    nulls: list[tuple[Any, Any]] = [*[(None, None)] * (len(types) - 1), ([], [])]
+    variants = [[entry[2] for entry in types], [entry[3] for entry in types], nulls]
     model: dict[int, list[Any]] = {}
 
     def write(keys: range, shift: int = 0) -> None:
@@ -74,6 +77,9 @@ def write_all_types(rig: Rig, lake: Lake, readers: Sequence[str]) -> None:
     write(range(3), shift=1)
     wait_until("the deleted rows are compacted", lambda: sum(file.record_count for file in sink.live_files()) == 6)
     sink.verify(model.values(), readers)
+    upsert(leat, "typed", {6: {}})
+    wait_until("the last row arrives", lambda: sink.rows(where="id = 6"))
+    sink.check(counted([[6, *[None] * len(types)]]), [reader for reader in readers if reader != "pyiceberg"], "id = 6")
 
 
 def test_smoke_all_types_keep_their_values(rig: Rig) -> None:

@@ -56,7 +56,7 @@ class Lake(ABC):
 
     @abstractmethod
     def files(self, name: str) -> set[str]:
-        """The base names of all files below the table's location."""
+        """All files below the table's location, relative to it."""
 
 
 class Location(Lake):
@@ -70,7 +70,7 @@ class Location(Lake):
         return f"{self.url}/{self.namespace}/{name}"
 
     def load(self, name: str) -> Table | None:
-        return StaticTable.from_metadata(self.location(name), self._properties) if "version-hint.text" in self.files(name) else None
+        return StaticTable.from_metadata(self.location(name), self._properties) if "metadata/version-hint.text" in self.files(name) else None
 
     def in_duckdb(self, duck: DuckDBPyConnection, name: str) -> str:
         return f"iceberg_scan('{self.location(name)}')"
@@ -91,12 +91,13 @@ class Directory(Location):
         super().__init__(namespace, str(path), {}, {})
 
     def files(self, name: str) -> set[str]:
-        return {file for _, _, files in os.walk(self.location(name)) for file in files}
+        root = self.location(name)
+        return {os.path.relpath(f"{directory}/{file}", root) for directory, _, files in os.walk(root) for file in files}
 
 
 def _objects(port: int, path: str) -> set[str]:
     store = pyarrow.fs.S3FileSystem(access_key=KEY, secret_key=SECRET, region=REGION, endpoint_override=f"http://127.0.0.1:{port}")
-    return {info.base_name for info in store.get_file_info(pyarrow.fs.FileSelector(path, True, True)) if info.is_file}
+    return {info.path.removeprefix(f"{path}/") for info in store.get_file_info(pyarrow.fs.FileSelector(path, True, True)) if info.is_file}
 
 
 class Bucket(Location):
@@ -113,14 +114,6 @@ class Bucket(Location):
     def in_duckdb(self, duck: DuckDBPyConnection, name: str) -> str:
         _create_secret(duck, BUCKET, self.port)
         return super().in_duckdb(duck, name)
-
-    def in_spark(self, spark: Spark, name: str) -> str:
-        spark.use_store(self.port)
-        return super().in_spark(spark, name)
-
-    def open_in_spark(self, spark: Spark, name: str) -> str:
-        spark.use_store(self.port)
-        return super().open_in_spark(spark, name)
 
     def files(self, name: str) -> set[str]:
         return _objects(self.port, self.location(name).removeprefix("s3://"))

@@ -1,9 +1,11 @@
 """Compaction, the expiry of snapshots, and the deletion of files."""
 
 import os
+import uuid
 from pathlib import Path
 
 from pyiceberg.manifest import DataFileContent
+from pyiceberg.table.snapshots import ancestors_of
 
 from ..wait import wait_until
 from .lakes import Lake
@@ -15,7 +17,7 @@ EAGER = {"snapshot.num-retained.max": "3", "file.delete-delay": "2 s"}
 
 
 def own_files(sink: Workload) -> set[str]:
-    return {name for name in sink.lake.files(sink.name) if name.startswith("leat-")}
+    return {name for name in sink.lake.files(sink.name) if "/leat-" in name}
 
 
 def wait_until_swept(sink: Workload) -> None:
@@ -56,7 +58,7 @@ def test_a_file_is_rewritten_once_enough_of_it_is_deleted(rig: Rig) -> None:
 
 def test_old_snapshots_expire_without_new_rows(rig: Rig) -> None:
     leat = rig.writers(lake := rig.in_directory())
-    for sink in workloads(rig, leat, lake, {"snapshot.time-retained": "1 s"}):
+    for sink in workloads(rig, leat, lake, {"snapshot.time-retained": "1 s", "file.delete-delay": "2 s"}):
         sink.advance(2)
         wait_until("one snapshot is left", lambda: len(sink.table.snapshots()) == 1)
         leat.restart(1)
@@ -67,15 +69,18 @@ def expire_and_sweep(rig: Rig, lake: Lake) -> None:
     sink = Workload(rig, rig.writers(lake), lake, "keyed", EAGER)
     sink.advance(2)
     pinned = {}
-    for kind in ("TAG", "BRANCH"):
+    for kind in ("BRANCH", "TAG"):
         with sink.paused():
             sink.spark(f"ALTER TABLE {{table}} CREATE {kind} kept_{kind.lower()}")
             pinned[f"kept_{kind.lower()}"] = counted(sink.model.items())
         sink.advance(2)
     table = sink.table
-    foreign = {"data": "foreign.parquet", "metadata": "snap-1-foreign.avro"}
-    for directory, name in foreign.items():
-        path = f"{table.location()}/{directory}/{name}"
+    # A branch keeps its history, and a tag one snapshot.
+    branch = table.snapshot_by_name("kept_branch")
+    retained = 3 + len(list(ancestors_of(branch, table.metadata))) + 1
+    foreign = {"data/foreign.parquet", f"metadata/{uuid.uuid4()}-m0.avro"}
+    for name in foreign:
+        path = f"{table.location()}/{name}"
         with table.io.new_output(path).create() as file:
             file.write(b"not Leat's")
         if not path.startswith("s3:"):
@@ -83,10 +88,10 @@ def expire_and_sweep(rig: Rig, lake: Lake) -> None:
     early = own_files(sink)
     sink.advance(10)
 
-    wait_until(lambda: f"{len(sink.table.snapshots())} snapshots are left", lambda: len(sink.table.snapshots()) <= 3 + len(pinned))
+    wait_until(lambda: f"{len(sink.table.snapshots())} snapshots are left", lambda: len(sink.table.snapshots()) <= retained)
     wait_until_swept(sink)
     assert early - own_files(sink), "no file was deleted"
-    assert set(foreign.values()) <= lake.files(sink.name)
+    assert foreign <= lake.files(sink.name)
     table = sink.table
     for name, rows in pinned.items():
         assert from_arrow(table.scan(snapshot_id=table.refs()[name].snapshot_id).to_arrow()) == rows
@@ -156,3 +161,31 @@ def test_maintenance_and_garbage_collection_can_be_disabled(rig: Rig) -> None:
         sink.finish()
     assert {snapshot.summary.operation.value for snapshot in unmaintained.table.snapshots() if snapshot.summary} == {"append"}
     assert len(unmaintained.live_files()) >= 9 > len(uncollected.live_files())
+
+
+def test_files_are_deleted_although_the_sink_restarts_more_often_than_their_delay(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    sink = Workload(rig, leat, lake, "keyless", {"snapshot.num-retained.max": "1", "file.delete-delay": "5 s"})
+    sink.advance()
+    first = sink.referenced_files()
+
+    def is_one_deleted() -> bool:
+        with sink.paused():
+            sink.change()
+        sink.wait()
+        return not first <= own_files(sink)
+
+    wait_until("a file is deleted", is_one_deleted)
+    sink.finish()
+
+
+def test_each_update_removes_one_snapshot(rig: Rig) -> None:
+    """Older catalogs accept no more."""
+    proxy = rig.catalog_proxy()
+    leat = rig.writers(lake := rig.in_catalog(proxy.port))
+    sink = Workload(rig, leat, lake, "keyless")
+    sink.advance(4)
+    leat.sql("ALTER TABLE keyless SET ('snapshot.num-retained.max'='1')")
+    sink.advance()
+    wait_until("one snapshot is left", lambda: len(sink.table.snapshots()) == 1)
+    assert {len(update["snapshot-ids"]) for update in proxy.updates if update["action"] == "remove-snapshots"} == {1}

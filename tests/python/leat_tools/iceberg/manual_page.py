@@ -28,7 +28,7 @@ def test_smoke_a_file_becomes_a_table_that_duckdb_reads(rig: Rig) -> None:
     sink = Sink(rig, leat, lake, "totals")
     wait_until("the table has rows", sink.rows)
     with chdir(rig.directory):
-        found = rig.shared.duckdb.execute(query).to_arrow_table()
+        found = rig.duckdb.execute(query).to_arrow_table()
     lines = [found.column_names, *([str(value) for value in row.values()] for row in found.to_pylist())]
     assert lines == [line.split() for line in result.splitlines()], lines
 

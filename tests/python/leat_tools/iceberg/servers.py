@@ -16,12 +16,9 @@ from ..wait import TIMEOUT_S, wait_until
 WAREHOUSE = "warehouse"
 
 
-def start_minio(stack: ExitStack) -> int:
-    """Returns its port."""
+def start_minio(stack: ExitStack, port: int) -> None:
     os.environ["PATH"] = f"{install('minio-server', '2025.01.20.14.49.07')}{os.pathsep}{os.environ['PATH']}"
-    port = free_port()
     stack.enter_context(minio.running(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="leat-minio-"))), port))
-    return port
 
 
 class SeaweedFs:

@@ -1,7 +1,7 @@
 """A sink with its Iceberg table, and one that also knows which rows the table must have."""
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -10,6 +10,7 @@ from pyiceberg.manifest import DataFile, DataFileContent
 from pyiceberg.table import Table
 
 from ..connectors.rig import Brokers
+from ..sql_client import StatementError
 from ..wait import TIMEOUT_S, wait_until
 from .lakes import Lake
 from .rig import Rig
@@ -61,6 +62,14 @@ class Sink:
     def wait_failure(self) -> str:
         return str(self.leat.wait_state(self.name, "failed")["error"])
 
+    def refusal(self, action: Callable[[], object]) -> str:
+        """The error of a statement, or else the one that the sink then has."""
+        try:
+            action()
+        except StatementError as error:
+            return str(error)
+        return str(wait_until(f"{self.name} has an error", lambda: self.leat.connectors()[self.name]["error"]))
+
     @property
     def table(self) -> Table:
         table = self.lake.load(self.name)
@@ -80,11 +89,12 @@ class Sink:
         return [file for file in files if file.content == content]
 
     def referenced_files(self) -> set[str]:
-        """The base names of the manifest lists, manifests, data files and delete files of all snapshots."""
+        """The manifest lists, manifests, data files and delete files of all snapshots, relative to the table's location."""
         table = self.table
         manifests = {manifest.manifest_path: manifest for snapshot in table.snapshots() for manifest in snapshot.manifests(table.io)}
         files = [entry.data_file.file_path for manifest in manifests.values() for entry in manifest.fetch_manifest_entry(table.io)]
-        return {path.rsplit("/", 1)[1] for path in (*(snapshot.manifest_list for snapshot in table.snapshots()), *manifests, *files)}
+        paths = *(snapshot.manifest_list for snapshot in table.snapshots()), *manifests, *files
+        return {path.split(f"/{self.lake.namespace}/{self.name}/")[1] for path in paths}
 
     def spark(self, statement: str) -> list[dict[str, Any]]:
         """Runs a statement, in which `{table}` is the table."""
@@ -101,7 +111,7 @@ class Sink:
             table = self.lake.load(self.name)
             return table.scan(row_filter=where).to_arrow() if table else pa.table({})
         if reader == "duckdb":
-            duck = self.rig.shared.duckdb
+            duck = self.rig.duckdb
             return duck.execute(f"SELECT * FROM {self.lake.in_duckdb(duck, self.name)} WHERE {where}").to_arrow_table()
         spark = self.rig.shared.spark
         return spark.sql(f"SELECT * FROM {self.lake.open_in_spark(spark, self.name)} WHERE {where}")
@@ -130,7 +140,7 @@ class Sink:
     def check_filters(self, rows: pa.Table, filters: Iterable[str], readers: Sequence[str] = READERS) -> None:
         """The expected result is that of DuckDB over `rows` in memory."""
         for where in filters:
-            expected = from_arrow(self.rig.shared.duckdb.from_arrow(rows).filter(where).to_arrow_table())
+            expected = from_arrow(self.rig.duckdb.from_arrow(rows).filter(where).to_arrow_table())
             assert 0 < expected.total() < len(rows), f"{where} selects nothing or everything"
             self.check(expected, readers, where)
 

@@ -4,6 +4,7 @@ gateway cannot be given a port."""
 import os
 import re
 import shutil
+import socket
 import tempfile
 from collections.abc import Mapping
 from contextlib import ExitStack
@@ -46,7 +47,9 @@ def classpath() -> str:
 
 
 class Spark:
-    def __init__(self, stack: ExitStack) -> None:
+    """Hadoop's `s3` file system has its server at `store_port`."""
+
+    def __init__(self, stack: ExitStack, store_port: int) -> None:
         self.directory, port = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="leat-spark-"))), free_port()
         settings = {
             "master": "local[1]", "app.name": "leat", "ui.enabled": "false", "log.level": "WARN", "local.dir": self.directory,
@@ -54,9 +57,14 @@ class Spark:
             "sql.warehouse.dir": self.directory / "warehouse", "sql.shuffle.partitions": 1, "sql.session.timeZone": "UTC",
             "sql.extensions": "org.apache.iceberg.spark.extensions.IcebergSparkSessionExtensions",
             "sql.parquet.outputTimestampType": "TIMESTAMP_MICROS", "sql.parquet.datetimeRebaseModeInWrite": "CORRECTED",
-            "hadoop.fs.s3.impl": "org.apache.hadoop.fs.s3a.S3AFileSystem",
+            "hadoop.fs.s3.impl": "org.apache.hadoop.fs.s3a.S3AFileSystem", "hadoop.fs.s3a.endpoint": f"http://127.0.0.1:{store_port}",
+            "hadoop.fs.s3a.endpoint.region": REGION, "hadoop.fs.s3a.path.style.access": "true",
+            "hadoop.fs.s3a.aws.credentials.provider": "software.amazon.awssdk.auth.credentials.EnvironmentVariableCredentialsProvider",
         }
+        # The JVM resolves no other names, so that a client without an endpoint cannot reach AWS.
+        (hosts := self.directory / "hosts").write_text(f"127.0.0.1 localhost {socket.gethostname()}\n")
         java = ["java", "-Xmx1G", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Duser.timezone=UTC", f"-Djava.io.tmpdir={self.directory}"]
+        java += [f"-Djdk.net.hosts.file={hosts}"]
         java += [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in OPENED_PACKAGES]
         java += [f"-Dspark.{key}={value}" for key, value in settings.items()]
         server = Server([*java, "-cp", classpath(), "py4j.GatewayServer", "--enable-auth", port], self.directory / "output",
@@ -74,12 +82,6 @@ class Spark:
     def configure(self, settings: Mapping[str, str]) -> None:
         for key, value in settings.items():
             self._session.conf().set(key, value)
-
-    def use_store(self, port: int) -> None:
-        """Sets the server of Hadoop's `s3` file system."""
-        provider = "software.amazon.awssdk.auth.credentials.EnvironmentVariableCredentialsProvider"
-        settings = {"endpoint": f"http://127.0.0.1:{port}", "endpoint.region": REGION, "path.style.access": "true", "aws.credentials.provider": provider}
-        self.configure({f"fs.s3a.{key}": value for key, value in settings.items()})
 
     def open(self, view: str, location: str) -> None:
         self._session.read().format("iceberg").load(location).createOrReplaceTempView(view)

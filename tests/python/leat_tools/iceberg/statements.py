@@ -3,7 +3,7 @@
 from ..wait import wait_until
 from .rig import Rig
 from .rows import counted
-from .sink import SMOKE_READERS, Sink, append, declare, workloads
+from .sink import SMOKE_READERS, Sink, append, declare, upsert, workloads
 
 
 def test_smoke_appends_upserts_and_deletions_survive_a_kill(rig: Rig) -> None:
@@ -69,3 +69,27 @@ def test_invalid_statements_are_refused_and_create_nothing(rig: Rig) -> None:
     assert not leat.connectors()
     assert not lake.files("t")
     assert "leat.iceberg.url" in rig.leat.error(f"CREATE TABLE t (id INT) {clause}")
+
+
+def test_queries_that_only_append_get_a_sink_without_a_key(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    leat.sql("""
+        CREATE TYPE place AS ROW<city STRING>;
+        CREATE STREAM visits (page INT, origin place, ts TIMESTAMP)
+        WITH (kafka_topic='visits', value_format='json', timestamp='ts', dialect='standard', partitions=1)""")
+    declare(leat, "pages", "page INT PRIMARY KEY, title STRING", partitions=1)
+    upsert(leat, "pages", {1: {"title": "home"}})
+    windows = "TABLE(TUMBLE(TABLE visits, DESCRIPTOR(ts), INTERVAL '1' MINUTE))"
+    filtered, windowed, joined, declared = (Sink(rig, leat, lake, name) for name in ("filtered", "windowed", "joined", "declared"))
+    filtered.read_query("SELECT page, origin FROM visits WHERE page = 1")
+    windowed.read_query(f"SELECT page, COUNT(*) AS n FROM {windows} GROUP BY page, window_start, window_end EMIT FINAL")
+    joined.read_query("SELECT v.page, p.title FROM visits v JOIN pages p ON v.page = p.page")
+    leat.sql(f"CREATE TABLE declared (origin place) {declared.with_clause}; INSERT INTO declared SELECT origin FROM visits")
+    visits = [(1, "2100-01-01T00:00:00Z"), (1, "2100-01-01T00:01:00Z"), (2, "2100-01-05T00:00:00Z")]
+    append(leat, "visits", ({"page": page, "origin": {"city": "Oslo"}, "ts": ts} for page, ts in visits))
+    filtered.verify([(1, {"city": "Oslo"})] * 2)
+    windowed.verify([(1, 1)] * 2)
+    joined.verify([(1, "home")] * 2)
+    declared.verify([({"city": "Oslo"},)] * 3)
+    error = leat.error(f"CREATE TABLE total {filtered.with_clause} AS SELECT COUNT(*) AS n FROM visits")
+    assert "GROUP BY" in error and "total" not in leat.connectors(), error
