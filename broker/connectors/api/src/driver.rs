@@ -111,6 +111,11 @@ pub trait Driver: Debug + Send + Sync {
         None
     }
 
+    /// Whether a sink can keep rows for long. It delivers them soon after a restart.
+    fn delays_rows(&self) -> bool {
+        false
+    }
+
     /// The hosts and ports in the options of a connection. Fails if they are not for this driver.
     fn addresses(&self, options: &Options) -> Result<Vec<(String, u16)>>;
 

@@ -16,7 +16,7 @@ pub static POSTGRES_CDC: Descriptor = Descriptor {
     dialect: "postgresql",
     keywords: &["postgres"],
     feature_level: 5,
-    takes_query: false,
+    evolves_target: false,
 };
 
 pub static RABBITMQ: Descriptor = Descriptor {
@@ -26,7 +26,7 @@ pub static RABBITMQ: Descriptor = Descriptor {
     dialect: "standard",
     keywords: &["amqp"],
     feature_level: 5,
-    takes_query: false,
+    evolves_target: false,
 };
 
 pub static JDBC: Descriptor = Descriptor {
@@ -36,7 +36,7 @@ pub static JDBC: Descriptor = Descriptor {
     dialect: "postgresql",
     keywords: &["postgres"],
     feature_level: 5,
-    takes_query: false,
+    evolves_target: false,
 };
 
 pub static HTTP: Descriptor = Descriptor {
@@ -46,7 +46,7 @@ pub static HTTP: Descriptor = Descriptor {
     dialect: "standard",
     keywords: &["http", "webhook"],
     feature_level: 5,
-    takes_query: false,
+    evolves_target: false,
 };
 
 pub static ICEBERG: Descriptor = Descriptor {
@@ -56,7 +56,7 @@ pub static ICEBERG: Descriptor = Descriptor {
     dialect: "standard",
     keywords: &["iceberg"],
     feature_level: 6,
-    takes_query: true,
+    evolves_target: true,
 };
 
 /// A connector. It is stored as its name, so the role and the dialect of a released one never change.
@@ -73,8 +73,9 @@ pub struct Descriptor {
     pub keywords: &'static [&'static str],
     /// The feature level from which all brokers know it.
     pub feature_level: u32,
-    /// Whether `CREATE TABLE ... AS` can create it, since it creates its target.
-    pub takes_query: bool,
+    /// Whether it creates its target and adds columns to it. Such a sink can be created from a query, and
+    /// follows the columns of its input.
+    pub evolves_target: bool,
 }
 
 /// What a connector moves, which determines the topic of its table.

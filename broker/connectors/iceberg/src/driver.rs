@@ -21,6 +21,9 @@ use crate::table::names::Names;
 use crate::writer::Writer;
 use crate::{evolution, start};
 
+/// Of the metadata columns that engines add to a table.
+const RESERVED_NAMES: [&str; 5] = ["_file", "_pos", "_partition", "_deleted", "_spec_id"];
+
 #[derive(Debug)]
 pub struct IcebergSink {
     /// Of `leat.iceberg.url`. The store's threads start with its first sink.
@@ -126,6 +129,10 @@ impl Driver for IcebergSink {
         Direction::Sink(self)
     }
 
+    fn delays_rows(&self) -> bool {
+        true
+    }
+
     fn addresses(&self, options: &Options) -> Result<Vec<(String, u16)>> {
         catalog::addresses(options)
     }
@@ -133,6 +140,12 @@ impl Driver for IcebergSink {
     async fn prepare(&self, cx: Context<'_>, table: &mut Table) -> Result<()> {
         let settings = Settings::of(table)?;
         let mut catalog = self.connect(cx, table, &settings).await?;
+        if let Some(column) = table.columns.iter().find(|it| RESERVED_NAMES.contains(&it.name.as_str())) {
+            cx.reporter.warn(
+                table.id,
+                &format!("Spark cannot read the column {}, whose name it reserves; rename it", column.name),
+            );
+        }
         let Some(metadata) = catalog.load().await? else { return draft(table, &settings).map(drop) };
         evolution::updates(&metadata, table, &settings)?;
         catalog.storage(&metadata).await?;

@@ -1,6 +1,6 @@
 //! Turns changes into data files and deleted rows. It blocks, so it runs in a worker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::fast::RandomState;
 use indexmap::IndexMap;
@@ -26,24 +26,50 @@ pub(crate) struct Encoder {
     /// The last row of each key that has changed, and their memory. `None` is a deletion.
     upserts: IndexMap<Vec<u8>, Option<Row>, RandomState>,
     upsert_bytes: usize,
-    /// Since the last commit.
-    pub(crate) deleted_rows: BTreeMap<FileId, RowSet>,
+    /// What has been applied to the index since the last commit.
+    deleted_rows: BTreeMap<FileId, RowSet>,
+    pending_files: BTreeSet<FileId>,
+    has_deletions: bool,
 }
 
 impl Encoder {
     pub(crate) fn new(fanout: Fanout, key: Vec<usize>, index: KeyIndex) -> Encoder {
-        Encoder { fanout, key, index, upserts: IndexMap::default(), upsert_bytes: 0, deleted_rows: BTreeMap::new() }
+        let (upserts, deleted_rows, pending_files) = Default::default();
+        Encoder { fanout, key, index, upserts, upsert_bytes: 0, deleted_rows, pending_files, has_deletions: false }
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
         self.fanout.memory_bytes() + self.upsert_bytes
     }
 
-    /// Adds existing rows of a file to the index. They have only the fields of the key.
+    /// Adds existing rows of a file to the index. They have only the fields of the key. The changes
+    /// that are not committed replace them.
     pub(crate) fn load_keys(&mut self, file: FileId, rows: Vec<(u64, Row)>) -> Result<()> {
-        rows.into_iter()
-            .try_for_each(|(number, key)| self.index.update(&key_of(&key), Some((file, number)), |_| true))?;
+        for (number, key) in rows {
+            let key = key_of(&key);
+            let mut is_replaced = false;
+            if !self.pending_files.is_empty() || self.has_deletions {
+                self.index.update(&key, None, |(file, _)| {
+                    is_replaced |= self.pending_files.contains(&file);
+                    true
+                })?;
+                is_replaced |= self.index.is_deleted(&key)?;
+            }
+            match is_replaced {
+                true => self.deleted_rows.entry(file).or_default().insert(number),
+                false => self.index.update(&key, Some((file, number)), |_| true)?,
+            }
+        }
         self.index.maintain()
+    }
+
+    /// For a commit.
+    pub(crate) fn take_deleted_rows(&mut self) -> BTreeMap<FileId, RowSet> {
+        if std::mem::take(&mut self.has_deletions) {
+            self.index.forget_deleted();
+        }
+        self.pending_files.clear();
+        std::mem::take(&mut self.deleted_rows)
     }
 
     /// Each row comes with whether it is a deletion.
@@ -68,6 +94,10 @@ impl Encoder {
         self.upsert_bytes = 0;
         for (count, (key, row)) in std::mem::take(&mut self.upserts).into_iter().enumerate() {
             let location = row.map(|row| self.fanout.push(row)).transpose()?;
+            match location {
+                Some((file, _)) => _ = self.pending_files.insert(file),
+                None => self.index.mark_deleted(&key).map(|()| self.has_deletions = true)?,
+            }
             self.index.update(&key, location, |(file, number)| {
                 self.deleted_rows.entry(file).or_default().insert(number);
                 false

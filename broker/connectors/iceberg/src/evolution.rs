@@ -1,6 +1,8 @@
 //! Derives a table's schema and partitioning from a sink. Columns are only added and widened, and a
 //! field id is never used twice.
 
+use std::collections::BTreeSet;
+
 use leat_connector_api::{Error, Result, Table};
 use leat_values::logical::LogicalType;
 
@@ -23,6 +25,11 @@ pub(crate) fn updates(metadata: &Metadata, table: &Table, settings: &Settings) -
     let columns = Vec::from_iter(table.columns.iter().map(|it| (it.name.clone(), it.data_type.for_column())));
     let (mut schema, mut last_column_id) = (old.clone(), metadata.last_column_id);
     merge_fields(&mut schema.fields, &columns, &mut last_column_id).map_err(Error::Fatal)?;
+    if let Some(name) = repeated_name(&schema.fields, "", &mut BTreeSet::new()).filter(|_| schema != *old) {
+        return Err(Error::Fatal(format!(
+            "both a column and a field of another are named {name}, which Iceberg forbids; rename one"
+        )));
+    }
     let partitions = Vec::from_iter(metadata.partition_specs.iter().flat_map(|it| &it.fields));
     if let Some(field) =
         schema.fields[old.fields.len()..].iter().find(|new| partitions.iter().any(|it| it.name == new.name))
@@ -44,6 +51,21 @@ pub(crate) fn updates(metadata: &Metadata, table: &Table, settings: &Settings) -
         (false, spec_id) => updates.extend([Update::AddSpec { spec }, Update::SetDefaultSpec { spec_id }]),
     }
     Ok(updates)
+}
+
+/// Iceberg joins the names of nested fields with dots.
+fn repeated_name(fields: &[Field], prefix: &str, names: &mut BTreeSet<String>) -> Option<String> {
+    fields.iter().find_map(|field| {
+        let name = format!("{prefix}{}", field.name);
+        let members = match &field.data_type {
+            _ if !names.insert(name.clone()) => return Some(name),
+            Type::Struct(fields) => fields,
+            Type::List(element) => std::slice::from_ref(&**element),
+            Type::Map(entry) => &entry[..],
+            _ => &[],
+        };
+        repeated_name(members, &format!("{name}."), names)
+    })
 }
 
 /// The fields of a struct get their ids before their members, as a catalog would assign them.

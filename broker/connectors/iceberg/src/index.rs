@@ -15,11 +15,13 @@ pub(crate) type Location = (FileId, u64);
 pub(crate) struct KeyIndex {
     store: Store,
     value: Vec<u8>,
+    /// The keys that were deleted since the last commit.
+    deleted: Store,
 }
 
 impl KeyIndex {
     pub(crate) fn new(backend: Arc<Backend>) -> KeyIndex {
-        KeyIndex { store: Store::new(backend), value: Vec::new() }
+        KeyIndex { store: Store::new(backend.clone()), deleted: Store::new(backend), value: Vec::new() }
     }
 
     /// Adds `new` to the rows of a key, and keeps those that `keeps` returns true for.
@@ -44,6 +46,18 @@ impl KeyIndex {
             (true, true) => self.store.delete(group, &[]).map_err(spill_error),
             (true, false) => Ok(()),
         }
+    }
+
+    pub(crate) fn mark_deleted(&mut self, key: &[u8]) -> Result<()> {
+        self.deleted.put(Group { table: 0, key }, &[], &[]).map_err(spill_error)
+    }
+
+    pub(crate) fn is_deleted(&mut self, key: &[u8]) -> Result<bool> {
+        self.deleted.get(Group { table: 0, key }, &[], &mut self.value).map_err(spill_error)
+    }
+
+    pub(crate) fn forget_deleted(&mut self) {
+        self.deleted = Store::new(self.store.backend().clone());
     }
 
     /// Does a few milliseconds of deferred work, if there is any.

@@ -223,8 +223,12 @@ impl<'a> Writer<'a> {
     }
 
     async fn commit_rows(&mut self) -> Result<()> {
+        // The changes may have been made after another writer's append.
+        if self.has_key() {
+            self.refresh().await?;
+        }
         self.encode(self.budget, Encoder::finish).await?;
-        self.change.deleted_rows = self.encoder.run(|encoder| std::mem::take(&mut encoder.deleted_rows)).await?;
+        self.change.deleted_rows = self.encoder.run(Encoder::take_deleted_rows).await?;
         if self.pending_since.is_some_and(|since| since.elapsed() > DAY) {
             return Err(Error::transient("its files have waited for a day, so a sweep could delete them"));
         }

@@ -38,7 +38,7 @@ pub fn recompile(text: &str, settings: &Overrides, definitions: &compile::Catalo
         (create.or_replace, create.if_not_exists) = (true, false);
         // Only a release that ignored the connector has stored such a statement.
         if let Some(settings) = create.sink_settings.take() {
-            (create.settings, create.is_materialized_view) = (settings, false);
+            create.settings = settings;
         }
     }
     Ok(compile::compile(&parsed, definitions, &Session::from_settings(settings.clone()))?.action)

@@ -187,7 +187,7 @@ impl Executor<'_> {
         connectors::query::check(create)?;
         let plan = boxed(prepare(self.context(&self.settings), self.catalog(), statement, None, false)).await?;
         self.authorizer.check(&plan.catalog, &plan.compiled.action)?;
-        let Action::Create { definition, already_exists: false, .. } = &plan.compiled.action else {
+        let Action::DefineView { definition, already_exists: false, .. } = &plan.compiled.action else {
             let (name, image) = (&create.name.text, self.pipelines.server.image());
             let sink = plan.catalog.definitions.find(&create.name).and_then(|it| image.connector(&it.name));
             // As after a broker has failed between the two steps.

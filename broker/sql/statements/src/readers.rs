@@ -42,8 +42,8 @@ impl Readers {
         old: &Statement,
         new: &StoredStatement<'_>,
     ) -> Result<Readers, Failure> {
-        let (catalog, graphs, notices) = followers(pipelines, old, new).await?;
-        Ok(Readers { notices, ..Readers::compile(pipelines, catalog, &graphs).await? })
+        let Followers { catalog, graphs, sinks, notices } = followers(pipelines, old, new).await?;
+        Ok(Readers { notices, further_records: sinks, ..Readers::compile(pipelines, catalog, &graphs).await? })
     }
 
     /// `catalog` has the new definitions of the graphs' sources.
@@ -72,8 +72,9 @@ impl Readers {
         Ok(readers)
     }
 
-    pub(super) fn followed_by(self, further_records: Vec<Record>) -> Readers {
-        Readers { further_records, ..self }
+    pub(super) fn followed_by(mut self, further_records: Vec<Record>) -> Readers {
+        self.further_records.extend(further_records);
+        self
     }
 
     /// Commits `records` together with the readers that keep their state, and then migrates the others.
@@ -88,7 +89,7 @@ impl Readers {
         self.generations.extend(records);
         let names =
             Vec::from_iter(self.generations.iter().filter(|it| it.pipeline.is_some()).map(|it| it.name.clone()));
-        if !self.generations.is_empty() {
+        if !self.generations.is_empty() || !self.further_records.is_empty() {
             let records = self.generations.into_iter().map(to_record).chain(self.further_records);
             store_all(pipelines, records.collect()).await?;
         }
@@ -194,12 +195,18 @@ pub(super) async fn check_before_registration(
     followers(pipelines, old, &new).await.map(drop)
 }
 
-/// The catalog after a replacement, the graphs that have to follow it, and notices. It changes nothing.
-async fn followers(
-    pipelines: &Pipelines,
-    old: &Statement,
-    new: &StoredStatement<'_>,
-) -> Result<(Catalog, Vec<CatalogEntry>, Vec<Notice>), Failure> {
+/// What has to follow a replacement.
+struct Followers {
+    /// After it.
+    catalog: Catalog,
+    graphs: Vec<CatalogEntry>,
+    /// The records that give sinks the new columns.
+    sinks: Vec<Record>,
+    notices: Vec<Notice>,
+}
+
+/// It changes nothing.
+async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement<'_>) -> Result<Followers, Failure> {
     let (server, name) = (&pipelines.server, &old.name);
     let before = pipelines.catalog(&server.image()).before_change(old);
     // Readers keep their own reader schemas, so those of the replacement affect none of them.
@@ -224,13 +231,18 @@ async fn followers(
         });
     let (mut graphs, mut notices) =
         (Vec::new(), Vec::from_iter(old_definition.zip(new_definition).and_then(format_warning)));
+    let mut sink_records = Vec::new();
     for (reader, recompiled) in affected(&before, &after, old) {
         let definitions = reader.definition().zip(recompiled.definition());
         if let Some(sinks) = definitions.filter(|it| it.0.sink_input().is_some()) {
             if !super::connectors::input::can_read(sinks) {
                 return Err(would_change(reader, name));
             }
-            notices.push(keeps_old_columns(&reader.statement.name, &conflict(format!("it is a sink of {name}"))));
+            let sink = &reader.statement;
+            match super::connectors::input::follow(pipelines, sink, sinks) {
+                Some(record) => sink_records.push(to_record(record)),
+                None => notices.push(keeps_old_columns(&sink.name, &conflict(format!("it is a sink of {name}")))),
+            }
             continue;
         }
         if let Some(reason) = definitions.and_then(format_mismatch).filter(|_| old.topics.is_none()) {
@@ -283,7 +295,7 @@ async fn followers(
         }
     }
     let after = if graphs.is_empty() { after } else { before.with_change(&new.replacing(old)) };
-    Ok((after, graphs, notices))
+    Ok(Followers { catalog: after, graphs, sinks: sink_records, notices })
 }
 
 pub(super) fn is_positional(format: Format) -> bool {

@@ -22,6 +22,8 @@ pub(super) struct Directory {
     prefix: String,
     /// As last loaded or committed; 0 if there is none.
     version: u64,
+    /// Of that version. A table that is dropped and created again repeats the numbers.
+    text: Bytes,
     hint: u64,
     is_store_checked: bool,
 }
@@ -38,7 +40,7 @@ impl Directory {
             }
         }
         let prefix = format!("{}/{}", settings.database, settings.table);
-        Ok(Directory { storage, prefix, version: 0, hint: 0, is_store_checked: false })
+        Ok(Directory { storage, prefix, version: 0, text: Bytes::new(), hint: 0, is_store_checked: false })
     }
 
     fn name(&self, version: u64) -> String {
@@ -64,6 +66,14 @@ impl Directory {
 
     async fn exists(&self, version: u64) -> Result<bool> {
         Ok(self.storage.store.size(&self.name(version)).await.map_err(unavailable)?.is_some())
+    }
+
+    /// Whether the version that a commit builds on is still there.
+    async fn has_base(&self) -> Result<bool> {
+        match self.storage.store.get(&self.name(self.version)).await {
+            Err(error) if error.is_not_found() => Ok(self.version == 0),
+            text => Ok(text.map_err(unavailable)? == self.text),
+        }
     }
 
     async fn latest_version(&mut self) -> Result<u64> {
@@ -107,14 +117,19 @@ impl Directory {
             return Err(self.compressed());
         }
         metadata.last_updated_ms = metadata.last_updated_ms.max(now_ms());
-        let text = serde_json::to_vec(metadata).map_err(|error| Error::Fatal(error.to_string()))?;
-        let is_created = self.storage.store.create(&self.name(self.version + 1), text.into()).await;
-        // Versions are deleted in order. Without its predecessor, this one may have existed before.
-        if !is_created.map_err(unavailable)? || (self.version > 0 && !self.exists(self.version).await?) {
-            self.version = 0;
-            return Err(Error::Transient(format!("another writer has committed to {} first", self.prefix)));
+        let text = Bytes::from(serde_json::to_vec(metadata).map_err(|error| Error::Fatal(error.to_string()))?);
+        let (store, next) = (&self.storage.store, self.name(self.version + 1));
+        let is_created = self.has_base().await? && store.create(&next, text.clone()).await.map_err(unavailable)?;
+        // Versions are deleted in order. Without its predecessor, this one has existed before, or its table is gone.
+        let is_stray = is_created && self.version > 0 && !self.exists(self.version).await?;
+        if is_stray {
+            store.delete(vec![next]).await.map_err(unavailable)?;
         }
-        self.version += 1;
+        if is_stray || !is_created {
+            self.version = 0;
+            return Err(Error::Transient(format!("another writer has changed {} first", self.prefix)));
+        }
+        (self.version, self.text) = (self.version + 1, text);
         self.repair().await
     }
 }
@@ -127,7 +142,8 @@ impl Catalog for Directory {
             return Ok(None);
         }
         let location = self.storage.location(&self.name(self.version));
-        let json = serde_json::from_slice(&self.storage.get(&location).await?);
+        self.text = self.storage.get(&location).await?;
+        let json = serde_json::from_slice(&self.text);
         let metadata = super::parse(&self.prefix, json.map_err(|error| unreadable(&location, error))?)?;
         if self.storage.find(&metadata.location) != Some(&self.prefix) {
             return Err(Error::Fatal(format!(

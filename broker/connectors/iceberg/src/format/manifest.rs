@@ -227,7 +227,11 @@ fn partition_schema(field: &Field) -> Json {
         Type::Binary => json!("bytes"),
         _ => json!(field.data_type),
     };
-    optional(field.id, if is_valid_name(&field.name) { &field.name } else { &unique }, data_type)
+    optional(
+        field.id,
+        if field.name.is_ascii() && is_valid_name(&field.name) { &field.name } else { &unique },
+        data_type,
+    )
 }
 
 fn put_entry(out: &mut Vec<u8>, entry: &Entry, partition: &[Field]) {

@@ -7,7 +7,9 @@ use uuid::Uuid;
 
 use crate::format::metadata::Metadata;
 
-const PREFIX: &str = "leat-";
+/// "leat" in ASCII.
+const MARK: u128 = 0x6c65_6174;
+const WRITER_DIGITS: usize = 20;
 
 /// Identifies a file during one run of a sink.
 pub(crate) type FileId = u64;
@@ -15,9 +17,8 @@ pub(crate) type FileId = u64;
 #[derive(Debug, Clone)]
 pub(crate) struct Names {
     location: String,
-    /// A hash of the table's UUID, since a renamed table can share its location with a new one.
-    table: String,
-    sink: Uuid,
+    /// The mark, a hash of the table's UUID, and half of the sink's id. A renamed table can share its location with a new one.
+    signature: Uuid,
     pub(crate) writer_id: u64,
     next_id: Arc<AtomicU64>,
 }
@@ -35,13 +36,8 @@ pub(crate) enum Author {
 impl Names {
     pub(crate) fn new(table: &Metadata, sink: Uuid, writer_id: u64) -> Names {
         let hash = murmur3::murmur3_32(&mut table.table_uuid.as_bytes(), 0).unwrap_or_default();
-        Names {
-            location: table.location.clone(),
-            table: format!("{hash:08x}"),
-            sink,
-            writer_id,
-            next_id: Arc::default(),
-        }
+        let signature = Uuid::from_u128(MARK << 96 | u128::from(hash) << 64 | u128::from(sink.as_u64_pair().1));
+        Names { location: table.location.clone(), signature, writer_id, next_id: Arc::default() }
     }
 
     pub(crate) fn next_id(&self) -> FileId {
@@ -49,29 +45,26 @@ impl Names {
     }
 
     pub(crate) fn data_file(&self, id: FileId) -> String {
-        format!("{}/data/{}-{id}.parquet", self.location, self.signature())
+        format!("{}/data/leat-{}.parquet", self.location, self.stem(id))
     }
 
-    /// Some stores accept only a UUID as the name.
     pub(crate) fn new_manifest(&self) -> String {
-        let name = Uuid::from_u64_pair(self.writer_id, self.next_id());
-        format!("{}/metadata/{}/{name}.avro", self.location, self.signature())
+        format!("{}/metadata/{}.avro", self.location, self.stem(self.next_id()))
     }
 
-    fn signature(&self) -> String {
-        format!("{PREFIX}{}-{}-{:x}", self.table, self.sink.simple(), self.writer_id)
+    /// Some stores accept only this form for a manifest.
+    fn stem(&self, id: FileId) -> String {
+        format!("{}-m{:0WRITER_DIGITS$}{id}", self.signature, self.writer_id)
     }
 
     pub(crate) fn author(&self, path: &str) -> Author {
-        let name = path
-            .rsplit('/')
-            .nth(path.ends_with(".avro").into())
-            .and_then(|it| it.strip_prefix(PREFIX))
-            .unwrap_or_default();
-        let [table, sink, writer, ..] = Vec::from_iter(name.split('-'))[..] else { return Author::Unknown };
-        match (Uuid::try_parse(sink), u64::from_str_radix(writer, 16)) {
-            (Ok(sink), Ok(_)) if table == self.table && sink != self.sink => Author::OtherSink,
-            (Ok(_), Ok(writer_id)) if table == self.table && writer_id <= self.writer_id => Author::ThisSink,
+        let parse = || {
+            let (signature, digits) = path.rsplit('/').next()?.trim_start_matches("leat-").split_once("-m")?;
+            Some((Uuid::try_parse(signature).ok()?, digits.get(..WRITER_DIGITS)?.parse::<u64>().ok()?))
+        };
+        match parse().filter(|(signature, _)| signature.as_u64_pair().0 == self.signature.as_u64_pair().0) {
+            Some((signature, _)) if signature != self.signature => Author::OtherSink,
+            Some((_, writer_id)) if writer_id <= self.writer_id => Author::ThisSink,
             _ => Author::Unknown,
         }
     }

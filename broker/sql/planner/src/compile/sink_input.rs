@@ -46,7 +46,12 @@ pub(super) fn define(
     let (input, session) = (resolve_source(name, catalog)?, &session.without_dialect());
     if let Some(reason) = needs_pipeline(input, kind.role) {
         let error = Error::unsupported(name.at, format!("a sink cannot read '{}' directly: {reason}", input.name));
-        return Err(error.expected("a sink with columns, and INSERT INTO it"));
+        let is_keyless = input.kind == SourceKind::Table && input.key_columns().is_empty() && !input.topic.is_empty();
+        return Err(error.expected(if is_keyless {
+            "a materialized view of it"
+        } else {
+            "a sink with columns, and INSERT INTO it"
+        }));
     }
     let (mut sink, ..) = source::without_columns(define, session)?;
     let key = if input.kind == SourceKind::Table { input.key_columns() } else { Vec::new() };

@@ -127,6 +127,9 @@ fn compile_kind(
             notices = define_notices;
             Action::Define { definition, already_exists, replaces }
         }
+        StatementKind::CreateAs(create) if create.sink_settings.is_some() => {
+            return bind::sink_of_query(create, catalog, session, context);
+        }
         StatementKind::CreateAs(create) if session.corrections().uses_binder => {
             return bind::create(create, catalog, session, context);
         }

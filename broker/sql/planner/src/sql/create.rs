@@ -67,7 +67,8 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
     let connection = cursor.consume(&["USING", "CONNECTION"]).then(|| connection_name(cursor)).transpose()?;
     let settings = if cursor.consume(&["WITH"]) { settings(cursor)? } else { Vec::new() };
     if cursor.consume(&["AS"]) {
-        let is_sink = keyword == "TABLE" && settings.iter().any(|it| it.name == "connector" && takes_query(&it.value));
+        let is_sink =
+            keyword == "TABLE" && settings.iter().any(|it| it.name == "connector" && evolves_target(&it.value));
         if (connection.is_some() && !is_sink) || has_input {
             return Err(connector_with_query(&name));
         }
@@ -88,7 +89,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
             name,
             kind,
             is_view: keyword == "VIEW" && settings.is_empty() && !is_materialized_view,
-            is_materialized_view: is_materialized_view || is_sink,
+            is_materialized_view,
             sink_settings,
             is_temporary,
             columns: view_columns,
@@ -125,8 +126,8 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
     Ok(StatementKind::Define(Box::new(definition)))
 }
 
-fn takes_query(connector: &str) -> bool {
-    leat_connector_descriptors::Descriptor::find(connector).is_some_and(|it| it.takes_query)
+fn evolves_target(connector: &str) -> bool {
+    leat_connector_descriptors::Descriptor::find(connector).is_some_and(|it| it.evolves_target)
 }
 
 /// The error for `CREATE ... AS` with a connector.

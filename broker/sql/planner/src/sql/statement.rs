@@ -414,8 +414,8 @@ pub struct CreateAs {
     pub is_view: bool,
     /// `CREATE MATERIALIZED VIEW`, which creates a table.
     pub is_materialized_view: bool,
-    /// The options of a sink that is created from its query. The statement compiles like a materialized
-    /// view, which gives the sink its columns and its key, and is not executed as one.
+    /// The options of a sink that is created from its query. It compiles like a view, which gives the sink
+    /// its columns and its key, and is executed as two statements.
     pub sink_settings: Option<Vec<Setting>>,
     /// `TEMPORARY`. It is stored all the same.
     pub is_temporary: bool,

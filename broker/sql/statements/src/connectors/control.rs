@@ -125,6 +125,14 @@ async fn undelivered_rows(pipelines: &Pipelines, connector: &Connector) -> Optio
         ends.iter().enumerate().all(|(index, end)| it.report.delivered_offsets.get(index).unwrap_or(&0) >= end)
     };
     let is_final = |it: &Description| is_delivered(it) || !matches!(it.state, State::Starting | State::Running);
+    if pipelines.connectors.driver(&connector.kind).is_some_and(|it| it.delays_rows())
+        && connector.state() == ConnectorState::Running
+        && !connectors::is_inherited(server, connector)
+        && !wait_until(pipelines, connector, Duration::ZERO, is_final).await.is_none_or(|it| is_final(&it))
+    {
+        // If this fails, the rows stay.
+        _ = commit_all(server, connectors::resume_records(server, connector, false)).await;
+    }
     let last = wait_until(pipelines, connector, EFFECT_TIMEOUT, is_final).await;
     let Description { state, report, .. } = last.filter(|it| !is_delivered(it))?;
     match report.lag_records {

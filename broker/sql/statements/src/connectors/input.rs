@@ -1,11 +1,13 @@
 //! Which topics a sink can read with `FROM`. It keeps no rows, so their records must simply be its changes.
 
-use leat_metadata::SQL_REVISION_LEVEL;
+use leat_metadata::record::StatementStored;
+use leat_metadata::{Connector, SQL_REVISION_LEVEL, Statement};
 use leat_plan::Source;
 use leat_planner::compile::{Definition, SourceKind};
 use leat_sql_runtime::{CatalogEntry, Pipelines};
 
 use super::conflict;
+use crate::stored::StoredStatement;
 use crate::{Failure, readers, topic_rows, topics};
 
 /// Checks the input of a new table, if it has one.
@@ -50,4 +52,18 @@ pub(crate) fn can_read((old, new): (&Definition, &Definition)) -> bool {
     };
     let is_positional = old.sink_input().is_some_and(|it| readers::is_positional(it.source.value_format));
     layout(old) == layout(new) && (!is_positional || old.physical_columns() == new.physical_columns())
+}
+
+/// The record that gives a sink the second definition, if it adapts its target to the new columns.
+pub(crate) fn follow(
+    pipelines: &Pipelines,
+    sink: &Statement,
+    (old, new): (&Definition, &Definition),
+) -> Option<StatementStored> {
+    if !new.connector_kind()?.evolves_target || super::table::incompatible_part(old, new, true).is_some() {
+        return None;
+    }
+    let connector = Some(Box::new(Connector::clone(pipelines.server.image().connector(&sink.name)?)));
+    let record = StoredStatement::of(&pipelines.server, sink).record(&sink.name);
+    Some(StatementStored { replaces: true, keeps_state: true, connector, ..record })
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use leat_metadata::ErrorKind;
-use leat_planner::compile::{Action, Definition, is_hidden_column};
+use leat_planner::compile::{Action, Definition};
 use leat_planner::sql::{self, CreateAs, Statement};
 use leat_sql_runtime::Catalog;
 
@@ -22,8 +22,8 @@ pub(crate) fn check(create: &CreateAs) -> Result<(), Failure> {
     Err(Failure::new(ErrorKind::Invalid, message))
 }
 
-/// The declaration, the insertion, and the statement that undoes the first. `view` is the query as a
-/// materialized view. The sink has its key only if the query replaces rows.
+/// The declaration, the insertion, and the statement that undoes the first. `view` has the query's
+/// columns. The sink has its key only if the query replaces rows.
 pub(crate) async fn expand(
     cx: infer::Context<'_>,
     catalog: Arc<Catalog>,
@@ -31,9 +31,7 @@ pub(crate) async fn expand(
     create: &CreateAs,
     view: &Definition,
 ) -> Result<[Statement; 3], ScriptError> {
-    let (all, key) = view.physical_columns();
-    let columns = Vec::from_iter(all.iter().filter(|(name, _)| !is_hidden_column(name)).cloned());
-    let key = key.iter().map(|&index| columns.iter().position(|it| *it == all[index])).collect::<Option<Vec<_>>>();
+    let (columns, key) = view.physical_columns();
     let (head, query) = sql::split_query(&statement.text)?;
     let name = if create.name.quoted { sql::quote_identifier(&create.name.text) } else { create.name.text.clone() };
     let parse = |text: String| {
@@ -52,7 +50,7 @@ pub(crate) async fn expand(
         }
         Ok::<_, ScriptError>(boxed(prepare(cx, catalog, &insertion, None, false)).await.map(|_| declaration))
     };
-    let declaration = match (check(&[]).await?, key.filter(|it| !it.is_empty())) {
+    let declaration = match (check(&[]).await?, Some(key).filter(|it| !it.is_empty())) {
         (Ok(declaration), _) => declaration,
         (Err(_), Some(key)) => check(&key).await??,
         (Err(ScriptError::Failed(failure)), None) if failure.message.contains("has no primary key") => {

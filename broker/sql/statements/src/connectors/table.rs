@@ -114,7 +114,7 @@ async fn replace(
 }
 
 /// What prevents `new` from continuing with the topic of `old`.
-fn incompatible_part(old: &Definition, new: &Definition, can_widen: bool) -> Option<String> {
+pub(super) fn incompatible_part(old: &Definition, new: &Definition, can_widen: bool) -> Option<String> {
     let [(old_columns, old_key), (columns, key)] = [old, new].map(Definition::physical_columns);
     let follows = |old: &LogicalType, new: &LogicalType| old == new || (can_widen && is_wider(new, old));
     // The text of a key must stay the same.

@@ -110,8 +110,7 @@ impl Statement {
     pub fn refresh_text(&self) -> Option<String> {
         let StatementKind::CreateAs(create) = &self.parsed[0].kind else { return None };
         let name = if create.name.quoted { sql::quote_identifier(&create.name.text) } else { create.name.text.clone() };
-        (create.is_materialized_view && create.sink_settings.is_none())
-            .then(|| format!("REFRESH MATERIALIZED VIEW public.{name}"))
+        create.is_materialized_view.then(|| format!("REFRESH MATERIALIZED VIEW public.{name}"))
     }
 
     /// PostgreSQL's command tag, without a count of rows.

@@ -5,6 +5,7 @@ use super::from::check_name_count;
 use super::relation::{Record, Selection, column_of};
 use super::sink::{copies_records, holds_null_key};
 use super::{Binder, Changes, PlainWindow};
+use crate::compile::catalog::DefinitionColumn;
 use crate::compile::catalog::{Catalog, Definition};
 use crate::compile::context::CompileContext;
 use crate::compile::grouped::is_grouped;
@@ -17,8 +18,10 @@ use crate::compile::{Action, Compiled, View, legacy};
 use crate::notice::{Code, Notice};
 use crate::optimize::unique_keys;
 use crate::sql::{CreateAs, Error, ObjectKind, TableKind};
+use leat_plan::ColumnOrigin;
 use leat_plan::graph::NodeKind;
 use leat_plan::{Field, Format, KeyWindowKind, Output, StartPosition};
+use leat_values::logical::LogicalType;
 use std::sync::Arc;
 
 pub(in crate::compile) fn create(
@@ -110,6 +113,52 @@ pub(in crate::compile) fn create(
     binder.write(selection, output)?;
     let (graph, notices) = binder.finish(false)?;
     Ok(Compiled { action: action(graph.into(), definition), notices })
+}
+
+/// A definition with exactly the selected columns, in their order. It has the key that a materialized view
+/// would, unless that is hidden.
+pub(in crate::compile) fn sink_of_query(
+    create: &CreateAs,
+    catalog: &Catalog,
+    session: &Session,
+    context: &CompileContext,
+) -> Result<Compiled, Error> {
+    let (already_exists, replaces) = existing(&create.name, create.if_not_exists, create.or_replace, catalog)?;
+    let view = &CreateAs { is_view: true, ..create.clone() };
+    let (mut binder, mut selection) =
+        super::insert::with_lookup_fallback(&create.query, Changes::Allowed, |changes| {
+            bind(view, catalog, session, changes, MissingKey::Allowed, context)
+        })?;
+    binder.coerce_output(view, &mut selection);
+    let ((_, mut definition), selected) = (binder.define_output(view, &selection)?, selection.fields.selected());
+    let materialized = CreateAs { is_materialized_view: true, ..create.clone() };
+    let key = match super::materialized_view::create(&materialized, catalog, session, context).map(|it| it.action) {
+        Ok(Action::Create { definition, .. }) => {
+            let key = definition.key_columns().into_iter().map(|index| &definition.columns[index].name);
+            key.map(|name| selected.iter().position(|it| it.name == *name)).collect::<Option<Vec<_>>>()
+        }
+        _ => None,
+    };
+    let columns = selected.iter().enumerate().map(|(index, field)| {
+        let column = definition
+            .columns
+            .iter()
+            .find(|it| it.name == field.name && !it.logical_type.contains(&|it| *it == LogicalType::Null))
+            .cloned();
+        let part = key.iter().flatten().position(|it| *it == index);
+        column
+            .map(|it| DefinitionColumn {
+                origin: part.map_or(ColumnOrigin::Value(index), ColumnOrigin::Key),
+                computed: None,
+                ..it
+            })
+            .ok_or_else(|| {
+                Error::at(create.query.at, format!("'{}' cannot be a column", field.name))
+                    .expected("a CAST of each NULL to a type")
+            })
+    });
+    definition.columns = columns.collect::<Result<_, _>>()?;
+    Ok(Compiled { action: Action::DefineView { definition, already_exists, replaces }, notices: Vec::new() })
 }
 
 /// What happens to changing results that no selected columns identify.

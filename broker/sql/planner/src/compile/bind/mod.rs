@@ -59,7 +59,7 @@ pub(super) use analytic::is_window_function;
 pub(super) use calc::and_all;
 pub(super) use check::{check_query, expressions};
 pub(super) use client::{client_query, is_pull_query};
-pub(super) use create::create;
+pub(super) use create::{create, sink_of_query};
 pub(super) use group::is_aggregate_call;
 pub(super) use insert::insert;
 pub(super) use order::sort_key;
