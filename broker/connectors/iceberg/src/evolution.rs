@@ -115,23 +115,27 @@ fn merge(current: &mut Type, logical: &LogicalType, is_new: bool, last_id: &mut 
             merge(&mut entry[0].data_type, key, is_new, last_id)?;
             merge(&mut entry[1].data_type, value, is_new, last_id)
         }
+        (Type::Decimal(precision, scale), _, Some(Type::Decimal(wanted, places))) if places <= *scale => {
+            *precision = (wanted + (*scale - places)).clamp(*precision, 38);
+            Ok(())
+        }
         (current, _, Some(wanted)) if current.widens_to(&wanted) => {
             *current = wanted;
             Ok(())
         }
         (current, _, Some(wanted)) if can_store(current, &wanted) => Ok(()),
         (current, ..) => Err(format!(
-            "it is {logical} in the sink, and Iceberg cannot change its {current} to that; CAST it, or give it \
-             another name"
+            "it is {logical} in the sink, and Iceberg cannot change its {current} to that; CAST it, give it \
+             another name, or write to a new table"
         )),
     }
 }
 
 /// A value that does not fit is rejected.
 fn can_store(current: &Type, wanted: &Type) -> bool {
-    use Type::{Binary, Decimal, Fixed, Timestamp, TimestampTz};
+    use Type::{Binary, Fixed, Timestamp, TimestampTz};
     match (current, wanted) {
-        (Decimal(..), Decimal(..)) | (Binary | Fixed(_), Binary | Fixed(_)) => true,
+        (Binary | Fixed(_), Binary | Fixed(_)) => true,
         (Timestamp | TimestampTz, Timestamp | TimestampTz) | (Type::String | Type::Uuid, Type::String | Type::Uuid) => {
             true
         }

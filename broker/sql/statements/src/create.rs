@@ -386,7 +386,8 @@ pub(super) async fn insert(
     progress::report_unknown_start(pipelines, &name, out).await?;
     warn_if_shorter_retention(server, &source, &output, out).await?;
     out.send_notices(pipeline_topics::warnings(server, &name)).await?;
-    out.send(Event::Done(format!("Pipeline {name} is running and appends to {into}."))).await
+    let verb = if server.image().connector(into).is_some() { "writes" } else { "appends" };
+    out.send(Event::Done(format!("Pipeline {name} is running and {verb} to {into}."))).await
 }
 
 /// Checks a new pipeline, and returns its record and notices. A savepoint may set its partitions.

@@ -19,6 +19,7 @@ use crate::key_set::KeySet;
 use crate::task::Task;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
+const SCHEMA_WARNING: &str = "newer schema";
 const DRIVER_BUFFER_BYTES_MIN: u64 = 2 << 20;
 
 pub(super) struct Input<'a> {
@@ -71,6 +72,7 @@ impl<'a> Input<'a> {
             writer_id: None,
             replayed: None,
         };
+        task.status.set_warning(table.id, SCHEMA_WARNING, None);
         let mut positions = input.positions();
         if progress.state.borrow().resync_id != table.resync_id {
             for position in std::mem::take(&mut positions) {
@@ -142,6 +144,9 @@ impl<'a> Input<'a> {
         drop(self.task.reserve(bytes).await?);
         self.reservation.set(bytes as u64);
         self.decoder.load_schemas(&self.task.pipelines, &self.records).await?;
+        if let Some(warning) = self.decoder.newer_schema_warning(&self.records) {
+            self.task.status.set_warning(self.table.id, SCHEMA_WARNING, Some(&warning));
+        }
         for record in std::mem::take(&mut self.records) {
             let mut change = undecoded(&record);
             if self.decoder.is_misplaced(&record, progress.topic.partition_count) || self.is_deleted_before(&change)? {

@@ -9,6 +9,7 @@ use leat_formats::{Decoder, Header, ObjectReader, RecordInput};
 use leat_plan::{Format, TimestampFormat};
 use leat_planner::compile::{Definition, SinkInput};
 use leat_protocol::partitioner;
+use leat_schema::framing::{Frame, SchemaKey};
 use leat_sql_runtime::{Pipelines, latest_schema_sequence};
 use leat_values::value::{Type, Value};
 
@@ -69,6 +70,20 @@ impl<'a> RowDecoder<'a> {
             decoder.set_visible_schemas(VisibleSchemas { sequence_max, end_offset: 0 });
         }
         Ok(())
+    }
+
+    /// The warning for records whose schema was registered after the one that the sink's columns come from.
+    pub(super) fn newer_schema_warning(&self, records: &[ConsumerRecord]) -> Option<String> {
+        let Reader::Input(reader) = &self.reader else { return None };
+        let own = reader.input.source.schemas.value.reader.as_ref()?.id?;
+        let frames = records.iter().filter_map(|it| Frame::parse(None, it.value.as_deref()?).ok());
+        let id = frames.filter_map(|frame| if let SchemaKey::Id(id) = frame.key { Some(id) } else { None }).max()?;
+        (id > own).then(|| {
+            format!(
+                "its input has records with the newer schema {id}, whose new fields it omits; to write those, add them \
+                 to the input if that is declared, and repeat the sink's statement with OR REPLACE"
+            )
+        })
     }
 
     /// See [`SinkInput::is_placed`].

@@ -90,12 +90,9 @@ impl Type {
         !matches!(self, Type::Struct(_) | Type::List(_) | Type::Map(_))
     }
 
-    /// Whether Iceberg allows this type to become the other, without a rewrite.
+    /// Whether Iceberg allows this type to become the other, without a rewrite. Decimals are left out.
     pub(crate) fn widens_to(&self, other: &Type) -> bool {
-        match (self, other) {
-            (Type::Decimal(precision, scale), Type::Decimal(wider, same)) => precision < wider && scale == same,
-            pair => matches!(pair, (Type::Int, Type::Long) | (Type::Float, Type::Double)),
-        }
+        matches!((self, other), (Type::Int, Type::Long) | (Type::Float, Type::Double))
     }
 
     fn parse(text: &str) -> Option<Type> {

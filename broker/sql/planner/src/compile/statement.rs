@@ -206,6 +206,10 @@ fn compile_kind(
             Action::Describe { name: catalog_name(name, catalog), extended: *extended }
         }
         StatementKind::Explain(statement) => {
+            if matches!(&statement.kind, StatementKind::CreateAs(create) if create.sink_settings.is_some()) {
+                let error = Error::unsupported(statement.at, "a sink's pipeline has no plan before the sink exists");
+                return Err(error.expected("EXPLAIN of the query with EMIT CHANGES, or of the running pipeline"));
+            }
             Action::Explain(Box::new(compile_explained(statement, catalog, session, context)?))
         }
         StatementKind::ExplainName(name) => Action::ExplainName(catalog_name(name, catalog)),

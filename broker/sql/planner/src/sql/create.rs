@@ -62,6 +62,10 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
     let view_columns = if has_view_columns { insert::columns(cursor)? } else { Vec::new() };
     let (columns, primary_key, watermark) =
         if cursor.consume_token(&Token::LParen) { columns(cursor)? } else { Columns::default() };
+    if cursor.peek_keywords(&["PARTITIONED", "BY"]) {
+        let error = Error::unsupported(cursor.location(), "PARTITIONED BY is not supported");
+        return Err(error.expected("'partition-by' in the options of an Iceberg sink"));
+    }
     let has_input = keyword == "TABLE" && cursor.consume(&["FROM"]);
     let input = has_input.then(|| cursor.expect_relation_name("the name of a topic, table or view")).transpose()?;
     let connection = cursor.consume(&["USING", "CONNECTION"]).then(|| connection_name(cursor)).transpose()?;

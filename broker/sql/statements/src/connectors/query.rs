@@ -15,8 +15,9 @@ pub(crate) fn check(create: &CreateAs) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!(
-        "a sink cannot be replaced with its query: TERMINATE its pipeline, and INSERT INTO {} again. CREATE OR REPLACE \
-         TABLE with a column list changes its columns",
+        "a sink cannot be replaced with its query: TERMINATE its pipeline, and INSERT INTO {} again. Without a key, \
+         end the query with START FROM LATEST or a time, or rows repeat. CREATE OR REPLACE TABLE with a column list \
+         changes its columns",
         create.name.text
     );
     Err(Failure::new(ErrorKind::Invalid, message))
