@@ -1,5 +1,6 @@
 """Types, changes of the columns, and rows that do not fit."""
 
+import json
 import math
 from collections.abc import Sequence
 from datetime import UTC, date, datetime, time
@@ -181,3 +182,58 @@ def test_rows_that_do_not_fit_are_rejected_and_their_keys_keep_their_rows(rig: R
     upsert(leat, "input", {0: {"v": "third"}})
     sink.verify([(None, "third", 0, None, None), *expected[1:]])
     assert sorted(str(record["key"]) for record in leat.consume("lake-rejected")) == list(map(str, bad))
+
+
+def test_a_column_cannot_have_the_path_of_a_field(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    declare(leat, "input", 'a ROW<b INT>, "a.b" INT')
+    assert "a.b" in leat.error(f"CREATE TABLE lake FROM input {Sink(rig, leat, lake, 'lake').with_clause}")
+
+
+def test_a_sink_follows_the_new_columns_of_its_input_by_itself(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    declare(leat, "input", "id INT")
+    counts = "CREATE OR REPLACE TABLE counts AS SELECT id, COUNT(*) AS n{} FROM input GROUP BY id"
+    leat.sql(counts.format(""))
+    of_stream, of_table = Sink(rig, leat, lake, "of_stream"), Sink(rig, leat, lake, "of_table")
+    of_stream.read_from("input")
+    of_table.read_from("counts")
+    append(leat, "input", [{"id": 1}])
+    of_stream.verify([(1,)])
+    of_table.verify([(1, 1)])
+    leat.sql("ALTER STREAM input ADD COLUMN v STRING;" + counts.format(", COUNT(*) * 2 AS twice"))
+    append(leat, "input", [{"id": 1, "v": "new"}])
+    of_stream.verify([(1, None), (1, "new")])
+    of_table.verify([(1, 2, 4)])
+
+
+def test_a_decimal_can_have_more_integer_digits_than_the_table_but_no_larger_scale(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    sink = Sink(rig, leat, lake, "lake")
+    sink.spark("CREATE TABLE {table} USING iceberg AS SELECT CAST(1.25 AS DECIMAL(5, 2)) AS price")
+    assert "price" in leat.error(f"CREATE TABLE lake (price DECIMAL(6, 3)) {sink.with_clause}")
+    leat.sql(f"CREATE TABLE lake (price DECIMAL(8, 1)) {sink.with_clause}; INSERT INTO lake VALUES (9999999.9)")
+    sink.verify([(Decimal("1.25"),), (Decimal("9999999.90"),)])
+    assert str(sink.table.schema().find_type("price")) == "decimal(9, 2)"
+
+
+def test_a_newer_schema_of_an_undeclared_topic_gets_a_warning_until_the_sink_is_replaced(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    leat.command("topic", "create", "events", "--partitions", 1)
+    sink = Sink(rig, leat, lake, "lake")
+
+    def produce(**row: int) -> None:
+        schema = {"type": "record", "name": "Event", "fields": [{"name": name, "type": "int", "default": 0} for name in row]}
+        leat.command("schema", "register", "events-value", "-", text=json.dumps(schema))
+        leat.command("produce", "events", "--subject", "events-value", text=json.dumps(row))
+
+    produce(a=1)
+    sink.read_from("events")
+    sink.verify([(1,)])
+    assert not leat.connectors()["lake"]["warnings"]
+    produce(a=2, b=2)
+    sink.verify([(1,), (2,)])
+    wait_until("the sink warns", lambda: "newer schema" in str(leat.connectors()["lake"]["warnings"]))
+    sink.read_from("events", "OR REPLACE")
+    produce(a=3, b=3)
+    sink.verify([(1, None), (2, None), (3, 3)])

@@ -15,7 +15,7 @@ from ..connectors.rig import Brokers
 from ..leat import run_leat
 from ..wait import wait_until
 from .catalog_proxy import Response, error
-from .lakes import Lake
+from .lakes import Directory, Lake
 from .partitions import NEW_YEAR
 from .rig import Rig
 from .rows import from_arrow
@@ -225,7 +225,9 @@ def survive_other_engines(rig: Rig, lake: Lake) -> None:
 
     sink.spark("INSERT INTO {table} VALUES (-1, 'foreign'), (-2, 'foreign'), (-2, 'foreign'), (5, 'foreign')")
     sink.call("rewrite_data_files", REWRITE_ALL)
-    sink.call("rewrite_manifests")
+    # SeaweedFS refuses the names of the files that this writes.
+    if isinstance(lake, Directory):
+        sink.call("rewrite_manifests")
     sink.model[-1] = "foreign"
     sink.write({-2: "own", 5: "own"})
     sink.finish()

@@ -17,7 +17,8 @@ EAGER = {"snapshot.num-retained.max": "3", "file.delete-delay": "2 s"}
 
 
 def own_files(sink: Workload) -> set[str]:
-    return {name for name in sink.lake.files(sink.name) if "/leat-" in name}
+    """Their names have a UUID that starts with "leat" in ASCII."""
+    return {name for name in sink.lake.files(sink.name) if f"{b'leat'.hex()}-" in name}
 
 
 def wait_until_swept(sink: Workload) -> None:
@@ -185,7 +186,7 @@ def test_each_update_removes_one_snapshot(rig: Rig) -> None:
     leat = rig.writers(lake := rig.in_catalog(proxy.port))
     sink = Workload(rig, leat, lake, "keyless")
     sink.advance(4)
-    leat.sql("ALTER TABLE keyless SET ('snapshot.num-retained.max'='1')")
+    leat.sql("ALTER TABLE keyless SET ('snapshot.num-retained.max'='2')")
     sink.advance()
-    wait_until("one snapshot is left", lambda: len(sink.table.snapshots()) == 1)
+    wait_until("two snapshots are left", lambda: len(sink.table.snapshots()) == 2)
     assert {len(update["snapshot-ids"]) for update in proxy.updates if update["action"] == "remove-snapshots"} == {1}

@@ -153,3 +153,13 @@ def test_a_new_column_cannot_have_the_name_of_a_partition_field(rig: Rig) -> Non
     declare(leat, "input", "ts TIMESTAMP(6), ts_day STRING", "OR REPLACE")
     assert "ts_day" in sink.refusal(lambda: sink.read_from("input", "OR REPLACE"))
     sink.check(counted([(NEW_YEAR,)]))
+
+
+def test_partition_columns_can_have_any_name(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    declare(leat, "input", '"größe" INT, "地域" STRING')
+    sink = Sink(rig, leat, lake, "lake", {"partition-by": "bucket(2, größe), 地域"})
+    sink.read_from("input")
+    append(leat, "input", ({"größe": number, "地域": f"r{number % 2}"} for number in range(6)))
+    sink.verify((number, f"r{number % 2}") for number in range(6))
+    sink.check(counted([(3, "r1")]), ["duckdb"], """"größe" = 3 AND "地域" = 'r1'""")

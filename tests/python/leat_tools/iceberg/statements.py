@@ -85,11 +85,33 @@ def test_queries_that_only_append_get_a_sink_without_a_key(rig: Rig) -> None:
     windowed.read_query(f"SELECT page, COUNT(*) AS n FROM {windows} GROUP BY page, window_start, window_end EMIT FINAL")
     joined.read_query("SELECT v.page, p.title FROM visits v JOIN pages p ON v.page = p.page")
     leat.sql(f"CREATE TABLE declared (origin place) {declared.with_clause}; INSERT INTO declared SELECT origin FROM visits")
-    visits = [(1, "2100-01-01T00:00:00Z"), (1, "2100-01-01T00:01:00Z"), (2, "2100-01-05T00:00:00Z")]
+    visits = [(1, "2026-01-01T00:00:00Z"), (1, "2026-01-01T00:01:00Z"), (2, "2026-01-05T00:00:00Z")]
     append(leat, "visits", ({"page": page, "origin": {"city": "Oslo"}, "ts": ts} for page, ts in visits))
     filtered.verify([(1, {"city": "Oslo"})] * 2)
     windowed.verify([(1, 1)] * 2)
     joined.verify([(1, "home")] * 2)
     declared.verify([({"city": "Oslo"},)] * 3)
     error = leat.error(f"CREATE TABLE total {filtered.with_clause} AS SELECT COUNT(*) AS n FROM visits")
-    assert "GROUP BY" in error and "total" not in leat.connectors(), error
+    assert "create a materialized view" in error and "total" not in leat.connectors(), error
+
+
+def test_a_drop_delivers_the_rows_that_wait_for_the_interval(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    for sink in workloads(rig, leat, lake, {"commit-interval": "1 h"}):
+        sink.change()
+        leat.sql(f"DROP TABLE {sink.name}")
+        sink.check(counted(sink.model.items()))
+
+
+def test_a_query_of_ksql_streams_keeps_the_order_of_its_columns(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    leat.sql("CREATE STREAM k (id INT KEY, a INT, b INT) WITH (kafka_topic='k', value_format='json', partitions=1)")
+    joined, windowed = Sink(rig, leat, lake, "joined"), Sink(rig, leat, lake, "windowed")
+    joined.read_query("SELECT x.b, x.id, y.a FROM k x JOIN k y WITHIN 1 HOUR ON x.id = y.id")
+    windowed.read_query("SELECT MAX(b) m, a, WINDOWSTART ws FROM k WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY a EMIT FINAL")
+    start = 1_767_225_600_000
+    leat.sql(f"INSERT INTO k (ROWTIME, id, a, b) VALUES ({start}, 1, 2, 3), ({start + 7 * 86_400_000}, 4, 5, 6)")
+    joined.verify([(3, 1, 2), (6, 4, 5)])
+    windowed.verify([(3, 2, start)])
+    names = [[field.name.lower() for field in sink.table.schema().fields] for sink in (joined, windowed)]
+    assert names == [["x_b", "x_id", "y_a"], ["m", "a", "ws"]], names
