@@ -101,7 +101,15 @@ def test_a_deposed_committer_without_a_catalog_loses_and_repeats_nothing(rig: Ri
         before = lake.files(sink.name)
         proxy.stall()
         sink.change()
-        wait_until("the sink uploads a file", lambda: lake.files(sink.name) - before)
+
+        def has_uploaded() -> bool:
+            """Lets one response pass at a time, since the sink may first load its table."""
+            if lake.files(sink.name) - before:
+                return True
+            proxy.stall(after_bytes=1)
+            return False
+
+        wait_until("the sink uploads a file", has_uploaded, interval_s=0.05)
         with deposed(leat, sink):
             proxy.restore()
             sink.advance(3)
