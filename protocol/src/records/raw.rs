@@ -88,6 +88,12 @@ pub struct HeaderRefs<'a> {
     count: usize,
 }
 
+impl Default for HeaderRefs<'_> {
+    fn default() -> Self {
+        HeaderRefs { rest: Cursor(&[]), count: 0 }
+    }
+}
+
 impl<'a> HeaderRefs<'a> {
     fn check(mut headers: Cursor<'a>) -> Result<Self, &'static str> {
         let count = headers.varint().ok_or("its header count is truncated or not a valid varint")?;

@@ -12,7 +12,7 @@ use crate::format::datum::{Row, key_of};
 use crate::format::manifest::DataFile;
 use crate::format::partition::Partitioner;
 use crate::index::Location;
-use crate::parquet::{FileSchema, FileWriter};
+use crate::parquet::{BATCH_ROWS, FileSchema, FileWriter};
 use crate::table::NewFile;
 use crate::table::names::{FileId, Names};
 use crate::unwritable;
@@ -47,17 +47,10 @@ struct OpenFile {
     id: FileId,
     partition: Row,
     writer: FileWriter,
-    /// Those of the next row group, and their memory.
+    /// Those that are not encoded yet, and their memory.
     rows: Vec<Row>,
     row_bytes: usize,
     row_count: u64,
-}
-
-impl OpenFile {
-    fn encode(&mut self) -> Result<()> {
-        self.row_bytes = 0;
-        self.writer.write_row_group(&std::mem::take(&mut self.rows)).map_err(unwritable)
-    }
 }
 
 pub(crate) struct Fanout {
@@ -99,6 +92,10 @@ impl Fanout {
         file.row_count += 1;
         file.row_bytes += bytes;
         self.row_bytes += bytes;
+        // One file can keep its encoders, and so takes its rows while they are in the CPU's cache.
+        if file.rows.len() == BATCH_ROWS && self.open.len() == 1 {
+            self.encode(0, self.budget.row_bytes())?;
+        }
         if self.row_bytes > self.budget.row_bytes() || self.file_bytes > self.budget.file_bytes() {
             self.release_memory()?;
         }
@@ -115,14 +112,21 @@ impl Fanout {
         Ok(index)
     }
 
+    /// See [`FileWriter::write`].
+    fn encode(&mut self, index: usize, group_bytes: usize) -> Result<()> {
+        let file = &mut self.open[index];
+        self.row_bytes -= std::mem::take(&mut file.row_bytes);
+        self.file_bytes -= file.writer.size_bytes();
+        file.writer.write(&std::mem::take(&mut file.rows), group_bytes).map_err(unwritable)?;
+        self.file_bytes += file.writer.size_bytes();
+        Ok(())
+    }
+
     fn release_memory(&mut self) -> Result<()> {
         self.open.sort_unstable_by_key(|it| it.row_bytes);
-        for file in self.open.iter_mut().rev() {
+        for index in (0..self.open.len()).rev() {
             if self.row_bytes > self.budget.row_bytes() / 2 {
-                (self.row_bytes, self.file_bytes) =
-                    (self.row_bytes - file.row_bytes, self.file_bytes - file.writer.size_bytes());
-                file.encode()?;
-                self.file_bytes += file.writer.size_bytes();
+                self.encode(index, 0)?;
             }
         }
         if self.file_bytes > self.budget.file_bytes() {
@@ -135,10 +139,10 @@ impl Fanout {
 
     /// Returns false if no file is open.
     fn finish_last(&mut self) -> Result<bool> {
-        let Some(mut open) = self.open.pop() else { return Ok(false) };
-        self.row_bytes -= open.row_bytes;
+        let Some(last) = self.open.len().checked_sub(1) else { return Ok(false) };
+        self.encode(last, 0)?;
+        let open = self.open.swap_remove(last);
         self.file_bytes -= open.writer.size_bytes() + self.overhead_bytes();
-        open.encode()?;
         let (file, bytes) = open.writer.finish().map_err(unwritable)?;
         let file = DataFile { path: self.names.data_file(open.id), partition: open.partition, ..file };
         self.finished.push((NewFile { id: open.id, spec_id: self.spec_id, file, target: None }, bytes));

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use leat_client::ConsumerRecord;
 use leat_connector_api::descriptors::Role;
 use leat_connector_api::{Change, Error, Position, Result, Table};
+use leat_formats::row_decoder::ValueDecoder;
 use leat_formats::schema::VisibleSchemas;
 use leat_formats::{Decoder, Header, ObjectReader, RecordInput};
 use leat_plan::{Format, TimestampFormat};
@@ -30,6 +31,7 @@ enum Reader {
 struct InputReader {
     input: SinkInput,
     decoder: Decoder,
+    direct: Option<ValueDecoder>,
     /// The sink's columns, if its driver needs JSON.
     json_fields: Option<Vec<(String, Type)>>,
     timestamps: TimestampFormat,
@@ -50,9 +52,11 @@ impl<'a> RowDecoder<'a> {
             return Ok(RowDecoder { table, reader: Reader::Own(ObjectReader::new(columns, definition.timestamps)) });
         };
         let needs_json = definition.connector_role() == Some(Role::MessageSink);
+        let decoder = Decoder::new(&input.source, &pipelines.schemas).map_err(|it| Error::Fatal(it.to_string()))?;
         let reader = InputReader {
             input: input.clone(),
-            decoder: Decoder::new(&input.source, &pipelines.schemas).map_err(|it| Error::Fatal(it.to_string()))?,
+            direct: ValueDecoder::new(&input.source, &decoder),
+            decoder,
             json_fields: needs_json.then(|| columns.map(|(name, data_type)| (name.to_owned(), data_type)).collect()),
             timestamps: definition.timestamps,
             row: Vec::new(),
@@ -130,7 +134,9 @@ impl InputReader {
             return Ok(false);
         }
         decoder.warnings().next_record();
+        let direct = self.direct.as_mut().filter(|_| key.is_empty() || record.key.is_some());
         let exists = match key {
+            _ if direct.is_some_and(|it| it.decode(decoder, &record, row).is_some()) => Ok(true),
             [] => decoder.decode(&record, row).map(|()| true),
             _ => decoder.decode_table(&record, row),
         };
@@ -138,7 +144,10 @@ impl InputReader {
         for check in self.input.checks.iter().filter(|_| exists) {
             check.is_true(row).map_err(|error| error.to_string())?;
         }
-        change.row = self.input.columns.iter().map(|&it| std::mem::replace(&mut row[it], Value::Null)).collect();
+        change.row = match self.input.columns.iter().copied().eq(0..row.len()) {
+            true => std::mem::replace(row, Vec::with_capacity(self.input.columns.len())),
+            false => self.input.columns.iter().map(|&it| std::mem::take(&mut row[it])).collect(),
+        };
         if let Some(fields) = &self.json_fields {
             let (key_fields, values): (Vec<_>, Vec<_>) =
                 key.iter().map(|&index| (fields[index].clone(), change.row[index].clone())).unzip();

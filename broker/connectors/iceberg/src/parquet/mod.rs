@@ -7,4 +7,4 @@ mod writer;
 
 pub(crate) use self::reader::FileReader;
 pub(crate) use self::schema::{FileSchema, delete_fields};
-pub(crate) use self::writer::{FileWriter, write_deletes};
+pub(crate) use self::writer::{BATCH_ROWS, FileWriter, write_deletes};

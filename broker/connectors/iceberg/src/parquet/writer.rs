@@ -1,4 +1,4 @@
-//! Writes a file in memory. Between row groups, it holds only the encoded bytes.
+//! Writes a file in memory. Between row groups, it holds only the encoded bytes, and no encoders.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::format::manifest::{Content, DataFile, PARQUET};
 use crate::format::schema::Type;
 
 /// So many rows stay in the CPU's cache while their columns are gathered.
-const BATCH_ROWS: usize = 2048;
+pub(crate) const BATCH_ROWS: usize = 2048;
 
 /// Only so many columns have statistics in manifests, as in the reference implementation.
 const MEASURED_COLUMNS_MAX: usize = 100;
@@ -57,10 +57,11 @@ impl FileWriter {
     }
 
     pub(crate) fn size_bytes(&self) -> usize {
-        self.writer.bytes_written()
+        self.writer.bytes_written() + self.writer.memory_size()
     }
 
-    pub(crate) fn write_row_group(&mut self, rows: &[Row]) -> Result<()> {
+    /// Ends the row group unless it takes less than `group_bytes`.
+    pub(crate) fn write(&mut self, rows: &[Row], group_bytes: usize) -> Result<()> {
         for rows in rows.chunks(BATCH_ROWS) {
             let mut columns = Vec::new();
             for (index, (field, arrow)) in self.schema.fields.iter().zip(self.schema.arrow.fields()).enumerate() {
@@ -72,7 +73,7 @@ impl FileWriter {
             }
             self.writer.write(&RecordBatch::try_new(self.schema.arrow.clone(), columns)?)?;
         }
-        self.writer.flush()
+        if self.writer.memory_size() < group_bytes { Ok(()) } else { self.writer.flush() }
     }
 
     /// The file has neither a path nor a partition yet.

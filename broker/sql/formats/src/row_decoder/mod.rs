@@ -8,6 +8,7 @@ mod envelope;
 mod events;
 mod json;
 mod scalar;
+mod values;
 
 use std::ops::Range;
 
@@ -25,6 +26,7 @@ use self::envelope::EnvelopeReader;
 use self::events::{Columns, EventDecoder};
 pub(crate) use self::events::{after_image, from_after, source_name};
 use self::json::DocumentReader;
+pub use self::values::ValueDecoder;
 use crate::schema::json::AdditionalProperties;
 use crate::schema::{PayloadReader, Schemas, VisibleSchemas, schema_header};
 use crate::{DecodeError, Decoder, RecordInput, Warnings, utf8_headers};
