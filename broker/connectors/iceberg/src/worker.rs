@@ -13,7 +13,7 @@ pub(crate) async fn blocking<T: Send + 'static>(step: impl FnOnce() -> T + Send 
     })
 }
 
-/// State that only blocking steps use.
+/// State that one step at a time uses.
 pub(crate) struct Worker<S>(Arc<Mutex<S>>);
 
 impl<S: Send + 'static> Worker<S> {
@@ -24,5 +24,12 @@ impl<S: Send + 'static> Worker<S> {
     pub(crate) async fn run<T: Send + 'static>(&self, step: impl FnOnce(&mut S) -> T + Send + 'static) -> Result<T> {
         let mut state = self.0.clone().lock_owned().await;
         blocking(move || step(&mut state)).await
+    }
+
+    /// For a step of a few milliseconds without I/O, whose data would cost more to move to another CPU.
+    pub(crate) async fn run_here<T>(&self, step: impl FnOnce(&mut S) -> T) -> T {
+        let result = step(&mut *self.0.lock().await);
+        tokio::task::yield_now().await;
+        result
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use leat_connector_api::{self as api, Context, Error, Result, SinkInput, Table};
 use tokio::time::{Instant, timeout_at};
 
@@ -20,7 +21,7 @@ use crate::settings::{DAY, Settings};
 use crate::start::Mode;
 use crate::storage::unavailable;
 use crate::table::files::LiveFile;
-use crate::table::{Change, OpenTable};
+use crate::table::{Change, NewFile, OpenTable};
 use crate::unwritable;
 use crate::worker::Worker;
 
@@ -58,6 +59,19 @@ pub(crate) struct Writer<'a> {
     rejection_count: usize,
     /// What the buffers may take now.
     budget: Budget,
+}
+
+/// The files that a step has completed, and the memory that the encoder has afterwards.
+type Output = (Vec<(NewFile, Bytes)>, usize);
+
+fn encoding(
+    budget: Budget,
+    step: impl FnOnce(&mut Encoder) -> Result<()>,
+) -> impl FnOnce(&mut Encoder) -> Result<Output> {
+    move |encoder| {
+        encoder.fanout.budget = Budget(budget.0.min(Budget::MAX.0));
+        step(encoder).map(|()| (std::mem::take(&mut encoder.fanout.finished), encoder.memory_bytes()))
+    }
 }
 
 fn unsupported(file: &LiveFile) -> Error {
@@ -200,7 +214,12 @@ impl<'a> Writer<'a> {
             self.rejection_count += rejections.len();
             self.input.reject(&rejections).await?;
         }
-        self.encode(self.budget, move |encoder| encoder.write(rows)).await
+        let (metadata, step) = (&self.table.metadata, encoding(self.budget, move |encoder| encoder.write(rows)));
+        // Without an index and with one file, the encoder does no more than these rows.
+        let is_brief =
+            !self.has_key() && metadata.spec(metadata.default_spec_id).is_some_and(|it| it.fields.is_empty());
+        let output = if is_brief { self.encoder.run_here(step).await } else { self.encoder.run(step).await? };
+        self.upload(output?).await
     }
 
     /// Runs a step of the encoder, and uploads the files that it has completed.
@@ -209,11 +228,11 @@ impl<'a> Writer<'a> {
         budget: Budget,
         step: impl FnOnce(&mut Encoder) -> Result<()> + Send + 'static,
     ) -> Result<()> {
-        let step = self.encoder.run(move |encoder| {
-            encoder.fanout.budget = Budget(budget.0.min(Budget::MAX.0));
-            step(encoder).map(|()| (std::mem::take(&mut encoder.fanout.finished), encoder.memory_bytes()))
-        });
-        let (files, memory_bytes) = step.await??;
+        let output = self.encoder.run(encoding(budget, step)).await??;
+        self.upload(output).await
+    }
+
+    async fn upload(&mut self, (files, memory_bytes): Output) -> Result<()> {
         if !files.is_empty() {
             self.input.charge_buffers(memory_bytes + files.iter().map(|it| it.1.len()).sum::<usize>());
             self.change.added.extend(self.table.storage.put_all(files).await?);
