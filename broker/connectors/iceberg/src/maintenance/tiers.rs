@@ -3,7 +3,7 @@
 const PARTS_MIN: usize = 4;
 
 /// The smallest parts, if there are enough whose sum is within `size_max`, and the largest of them is
-/// `tiny` or at most half of that sum.
+/// `tiny` or at most two thirds of that sum.
 pub(crate) fn select<T>(mut parts: Vec<(u64, T)>, tiny: u64, size_max: u64) -> Vec<T> {
     parts.sort_by_key(|it| it.0);
     let (mut sum, mut count) = (0_u64, 0);
@@ -11,7 +11,7 @@ pub(crate) fn select<T>(mut parts: Vec<(u64, T)>, tiny: u64, size_max: u64) -> V
         if sum.saturating_add(size) > size_max {
             break;
         }
-        if index + 1 >= PARTS_MIN && size <= sum.max(tiny) {
+        if index + 1 >= PARTS_MIN && size <= (2 * sum).max(tiny) {
             count = index + 1;
         }
         sum += size;
