@@ -50,7 +50,8 @@ def delete_all_records(leat: Brokers, topic: str) -> None:
 
 def test_deleted_records_stop_the_sink_until_a_resync(rig: Rig) -> None:
     leat = rig.writers(lake := rig.in_directory(), settings={"leat.pipeline.held.bytes.max": 0, "log.retention.check.interval.ms": 100})
-    for sink in workloads(rig, leat, lake):
+    # Records without keys may all go to a partition in which the sink has no position yet, and that gives only a warning.
+    for sink in workloads(rig, leat, lake, partitions=1):
         delivered = sink.model
         with sink.paused():
             sink.change()
