@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::Result;
+use crate::{Column, Result};
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Record<'a> {
@@ -47,6 +47,10 @@ pub trait SourceOutput {
 
     /// The name of a pipeline that reads a column of a table.
     fn reader_of(&self, table: usize, column: &str) -> Option<String>;
+
+    /// Asks for a table to be replaced by one with these columns. Returns why that is refused; after `None`, the driver
+    /// returns `Ok`.
+    fn evolve(&self, table: usize, columns: Vec<Column>) -> Option<String>;
 
     /// Begins to replace all rows of a table, and returns whether it may have any. Nothing may be buffered.
     async fn begin_replacement(&mut self, table: usize) -> Result<bool>;

@@ -49,6 +49,6 @@ impl KeySet {
     }
 }
 
-fn spill_error(error: leat_state::Error) -> Error {
+pub(crate) fn spill_error(error: leat_state::Error) -> Error {
     Error::Transient(format!("cannot spill the table's keys to the broker's disk: {error}"))
 }

@@ -30,12 +30,24 @@ pub(crate) struct Encoder {
     deleted_rows: BTreeMap<FileId, RowSet>,
     pending_files: BTreeSet<FileId>,
     has_deletions: bool,
+    /// Files that are not in the table. The index loses their rows when it meets them.
+    pub(crate) removed_files: BTreeSet<FileId>,
 }
 
 impl Encoder {
     pub(crate) fn new(fanout: Fanout, key: Vec<usize>, index: KeyIndex) -> Encoder {
-        let (upserts, deleted_rows, pending_files) = Default::default();
-        Encoder { fanout, key, index, upserts, upsert_bytes: 0, deleted_rows, pending_files, has_deletions: false }
+        let (upserts, deleted_rows, pending_files, removed_files) = Default::default();
+        Encoder {
+            fanout,
+            key,
+            index,
+            upserts,
+            upsert_bytes: 0,
+            deleted_rows,
+            pending_files,
+            has_deletions: false,
+            removed_files,
+        }
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -57,19 +69,22 @@ impl Encoder {
             }
             match is_replaced {
                 true => self.deleted_rows.entry(file).or_default().insert(number),
-                false => self.index.update(&key, Some((file, number)), |_| true)?,
+                false => self.index.update(&key, Some((file, number)), |it| !self.removed_files.contains(&it.0))?,
             }
         }
         self.index.maintain()
     }
 
-    /// For a commit.
     pub(crate) fn take_deleted_rows(&mut self) -> BTreeMap<FileId, RowSet> {
+        std::mem::take(&mut self.deleted_rows)
+    }
+
+    /// After a commit of all changes.
+    pub(crate) fn forget_changes(&mut self) {
         if std::mem::take(&mut self.has_deletions) {
             self.index.forget_deleted();
         }
         self.pending_files.clear();
-        std::mem::take(&mut self.deleted_rows)
     }
 
     /// Each row comes with whether it is a deletion.

@@ -27,9 +27,6 @@ use crate::worker::Worker;
 
 const BATCH_ROWS_MAX: usize = 10_000;
 
-/// The input needs a commit after so many rejections.
-const REJECTIONS_MAX: usize = 10_000;
-
 /// How long the first rows after a quiet interval wait for others.
 const LINGER: Duration = Duration::from_secs(1);
 
@@ -56,7 +53,6 @@ pub(crate) struct Writer<'a> {
     change: Change,
     /// Since when there is something to commit.
     pending_since: Option<Instant>,
-    rejection_count: usize,
     /// What the buffers may take now.
     budget: Budget,
 }
@@ -87,7 +83,7 @@ impl<'a> Writer<'a> {
         cx: Context<'a>,
         (sink, settings): (&'a Table, &'a Settings),
         input: &'a mut dyn SinkInput,
-        mut table: OpenTable<'a>,
+        table: OpenTable<'a>,
         (checkpoint, mode): (Checkpoint, Mode),
     ) -> Result<Writer<'a>> {
         let (fields, spec_id) = (&table.metadata.schema().fields, table.metadata.default_spec_id);
@@ -99,13 +95,6 @@ impl<'a> Writer<'a> {
         let key_fields = key.iter().map(|&index| fields[index].clone()).collect();
         let fanout = Fanout::new(schema, partitioner, spec_id, table.names.clone());
         let encoder = Worker::new(Encoder::new(fanout, key, KeyIndex::new(input.state_backend())));
-        let mut change = Change::default();
-        if mode == Mode::Replace {
-            change.removed.extend(table.files.live.keys());
-            table.files.unindexed.clear();
-        } else if let Some(file) = table.files.opaque_deletes().filter(|_| !sink.primary_key.is_empty()) {
-            return Err(unsupported(file));
-        }
         let (pending_since, budget) = ((mode != Mode::Continue).then(Instant::now), Budget(input.charge_buffers(0)));
         Ok(Writer {
             cx,
@@ -118,9 +107,8 @@ impl<'a> Writer<'a> {
             encoder,
             checkpoint,
             mode,
-            change,
+            change: Change::default(),
             pending_since,
-            rejection_count: 0,
             budget,
         })
     }
@@ -131,7 +119,18 @@ impl<'a> Writer<'a> {
 
     /// Adds the files of other runs and other writers to the index.
     async fn load_keys(&mut self) -> Result<()> {
-        for id in std::mem::take(&mut self.table.files.unindexed).into_iter().filter(|_| self.has_key()) {
+        let files = &mut self.table.files;
+        let (unindexed, removed) = (std::mem::take(&mut files.unindexed), std::mem::take(&mut files.removed));
+        if !self.has_key() || self.mode == Mode::Replace {
+            return Ok(());
+        }
+        if let Some(file) = self.table.files.opaque_deletes() {
+            return Err(unsupported(file));
+        }
+        if !removed.is_empty() {
+            self.encoder.run(move |it| it.removed_files.extend(removed)).await?;
+        }
+        for id in unindexed {
             let file = &self.table.files.live[&id];
             if !file.is_parquet {
                 return Err(unsupported(file));
@@ -143,7 +142,7 @@ impl<'a> Writer<'a> {
     }
 
     async fn refresh(&mut self) -> Result<()> {
-        self.table.refresh(self.has_key()).await?;
+        self.table.refresh().await?;
         self.load_keys().await
     }
 
@@ -191,7 +190,6 @@ impl<'a> Writer<'a> {
         let (since, interval) =
             (self.pending_since.filter(|_| !self.input.is_within_cut())?, self.settings.commit_interval);
         match self.mode {
-            _ if self.rejection_count >= REJECTIONS_MAX => Some(since),
             Mode::Correct => Some(since),
             Mode::Replay | Mode::Replace => self.input.has_caught_up().then_some(since),
             Mode::Continue if self.input.has_caught_up() => Some(earliest.max(since + LINGER.min(interval))),
@@ -211,7 +209,6 @@ impl<'a> Writer<'a> {
             }
         }
         if !rejections.is_empty() {
-            self.rejection_count += rejections.len();
             self.input.reject(&rejections).await?;
         }
         let (metadata, step) = (&self.table.metadata, encoding(self.budget, move |encoder| encoder.write(rows)));
@@ -247,27 +244,38 @@ impl<'a> Writer<'a> {
             self.refresh().await?;
         }
         self.encode(self.budget, Encoder::finish).await?;
-        self.change.deleted_rows = self.encoder.run(Encoder::take_deleted_rows).await?;
-        if self.pending_since.is_some_and(|since| since.elapsed() > DAY) {
-            return Err(Error::transient("its files have waited for a day, so a sweep could delete them"));
+        let mut change = std::mem::take(&mut self.change);
+        loop {
+            for (file, rows) in self.encoder.run(Encoder::take_deleted_rows).await? {
+                change.deleted_rows.entry(file).or_default().insert_all(&rows);
+            }
+            if self.mode == Mode::Replace {
+                change.removed = self.table.files.live.keys().copied().collect();
+            }
+            if self.pending_since.is_some_and(|since| since.elapsed() > DAY) {
+                return Err(Error::transient("its files have waited for a day, so a sweep could delete them"));
+            }
+            if self.commit(change.clone()).await? {
+                break;
+            }
+            // The rows to delete may have moved to other files.
+            self.load_keys().await?;
         }
-        self.commit().await?;
+        self.encoder.run(Encoder::forget_changes).await?;
         self.input.acknowledge_all();
-        (self.mode, self.pending_since, self.rejection_count) = (Mode::Continue, None, 0);
+        (self.mode, self.pending_since) = (Mode::Continue, None);
         self.cx.reporter.running();
         self.cx.reporter.snapshotting(self.sink.id, false);
-        Ok(())
-    }
-
-    async fn commit(&mut self) -> Result<()> {
-        let (change, has_key, settings) = (std::mem::take(&mut self.change), self.has_key(), self.settings);
-        self.table
-            .commit(change, &self.checkpoint, has_key, |table| expiry::expire(&table.metadata, settings, 1))
-            .await?;
         self.load_keys().await
     }
 
-    /// Returns whether there was something to rewrite.
+    /// Returns false after a conflict with another writer.
+    async fn commit(&mut self, change: Change) -> Result<bool> {
+        let (has_key, settings) = (self.has_key(), self.settings);
+        self.table.commit(change, &self.checkpoint, has_key, |table| expiry::expire(&table.metadata, settings, 1)).await
+    }
+
+    /// Returns whether it has rewritten something.
     async fn compact(&mut self) -> Result<bool> {
         let budget = Budget(self.budget.0.min(Budget::MAX.0));
         // A margin, since merged rows can compress worse.
@@ -283,11 +291,18 @@ impl<'a> Writer<'a> {
             self.encode(budget, Encoder::finish).await?;
             self.change.removed.extend(group);
         }
-        if !groups.is_empty() {
-            self.change.is_rewrite = true;
-            self.commit().await?;
+        if groups.is_empty() {
+            return Ok(false);
         }
-        Ok(!groups.is_empty())
+        let change = Change { is_rewrite: true, ..std::mem::take(&mut self.change) };
+        let written = Vec::from_iter(change.added.iter().map(|it| it.id));
+        let is_committed = self.commit(change).await?;
+        if !is_committed {
+            let files = &mut self.table.files;
+            files.removed.extend(written);
+            files.unindexed.extend(groups.iter().flatten().filter(|id| files.live.contains_key(id)));
+        }
+        self.load_keys().await.map(|()| is_committed)
     }
 
     async fn sweep(&mut self, sweeper: &Sweeper) -> Result<()> {
@@ -304,7 +319,11 @@ impl<'a> Writer<'a> {
         // An earlier writer of this sink must be unable to commit the files that it has uploaded.
         let stored = Checkpoint::read(&self.table.metadata.properties, &self.table.position_key)?;
         if stored.is_none_or(|it| it.writer != self.checkpoint.writer) {
-            self.commit().await?;
+            let is_committed = self.commit(Change::default()).await?;
+            self.load_keys().await?;
+            if !is_committed {
+                return Ok(());
+            }
         }
         self.table.storage.store.delete(garbage).await.map_err(unavailable)
     }

@@ -14,7 +14,7 @@ use leat_rows::{Batch, MIN_TIMESTAMP, Meta};
 use leat_state::{Group, Store};
 use leat_values::value::Type;
 
-use super::operators::Version;
+use super::operators::{FailureHandling, Version};
 use super::side_outputs::SideOutputs;
 use crate::stage::{Emission, StageError};
 
@@ -189,6 +189,7 @@ pub(crate) struct Setup {
     pub(crate) is_changing: Vec<bool>,
     /// If the first input has upserts, and a rejected one deletes its key: the columns that are true for a deletion.
     pub(crate) deletion_columns: Vec<usize>,
+    pub(crate) failures: FailureHandling,
     /// The column of the first input that has the time of each row's [`Meta`].
     pub(crate) time_column: Option<usize>,
     /// The fields of [`Graph`](leat_plan::graph::Graph) with these names.

@@ -40,6 +40,7 @@ impl Driver {
             inputs: inputs.iter().map(|(types, _)| named(types)).collect(),
             is_changing: inputs.iter().map(|(_, is_changing)| *is_changing).collect(),
             deletion_columns: Vec::new(),
+            failures: Default::default(),
             time_column: None,
             is_lowered: false,
             reconciles_tables: false,

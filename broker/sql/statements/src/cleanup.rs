@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::fenced_writer::FencedWriter;
 use super::stored::commit;
-use super::topic_rows::{self, Row};
+use super::topic_rows::{self, Deleter, Row};
 use super::{Failure, boxed, placement, progress, rollback, topics};
 
 /// How long a query waits for a cleanup.
@@ -65,7 +65,7 @@ pub(super) async fn run(
     }
     let (image, mut findings) = (pipelines.server.image(), Findings::default());
     let topic = topics::require(&image, &plan.output().topic)?;
-    let mut writer = successor.map(|successor| FencedWriter::new(pipelines, successor));
+    let mut writer = successor.map_or(Deleter::Client, |it| Deleter::Successor(FencedWriter::new(pipelines, it)));
     if !cleanup.writers.is_empty() {
         let is_own = |writer| is_stale(&image, cleanup, writer);
         let is_successors = |row: &Row| successor.is_some_and(|it| row.writer == Some(it.number));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leat_admin::{Caller, Meter};
+use leat_metadata::Connector;
 use leat_metadata::quota::QuotaType;
 use leat_planner::compile::{ClientInfo, Dialect, ParameterChange};
 use leat_planner::notice::{Code, Notice};
@@ -65,6 +66,8 @@ pub(super) struct EventSender {
     pub(super) accepts_status_notices: bool,
     /// See [`Script::defers_updates`](crate::Script::defers_updates).
     pub(super) defers_updates: bool,
+    /// If the broker itself replaces a table: its connector, which must not have changed.
+    pub(super) evolved: Option<Connector>,
     deferred: RefCell<Vec<Notice>>,
     /// The rows that were sent since the channel was last known to be empty.
     buffered_bytes: Cell<usize>,
@@ -82,6 +85,7 @@ impl EventSender {
             is_remote: true,
             accepts_status_notices: true,
             defers_updates: false,
+            evolved: None,
             deferred: RefCell::default(),
             buffered_bytes: Cell::new(0),
         }
@@ -99,6 +103,7 @@ impl EventSender {
             is_remote: false,
             accepts_status_notices: self.accepts_status_notices,
             defers_updates: false,
+            evolved: None,
             deferred: RefCell::default(),
             buffered_bytes: Cell::new(0),
         }

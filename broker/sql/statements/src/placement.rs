@@ -13,7 +13,6 @@ use leat_sql_runtime::Pipelines;
 
 use super::Failure;
 use super::create::CreateAs;
-use super::fenced_writer::FencedWriter;
 use super::topic_rows::{self, Row};
 
 /// The partition to which rules version 3 writes a record's key; `None` if the key of a windowed
@@ -69,7 +68,7 @@ pub(super) fn may_be_misplaced(image: &Image, new: &CreateAs) -> bool {
 /// Deletes the results that are not in the partition of their key. Returns whether there were any.
 pub(super) async fn delete_misplaced(
     pipelines: &Pipelines,
-    writer: &mut Option<FencedWriter<'_>>,
+    writer: &mut topic_rows::Deleter<'_>,
     topic: &Topic,
     (table, plan): (&Definition, &PhysicalPlan),
 ) -> Result<bool, Failure> {

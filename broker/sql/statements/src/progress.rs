@@ -73,16 +73,6 @@ pub(super) async fn wait_until_ended(pipelines: &Pipelines, number: u64) {
     }
 }
 
-/// Waits, for a limited time, until no task of a paused pipeline runs.
-pub(super) async fn wait_until_paused(pipelines: &Pipelines, number: u64) {
-    let deadline = Instant::now() + SWITCH_TIMEOUT;
-    while Instant::now() < deadline
-        && reports::collect(pipelines, Some(number)).await.0.iter().any(|report| !report.status.is_paused)
-    {
-        tokio::time::sleep(SWITCH_POLL_INTERVAL).await;
-    }
-}
-
 /// Sends a notice if a new pipeline, or its upstream join, starts at an end that is not known yet.
 pub(super) async fn report_unknown_start(
     pipelines: &Pipelines,

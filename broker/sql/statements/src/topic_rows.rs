@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use leat_formats::BATCH_BYTES_MAX;
-use leat_metadata::{Topic, pipeline_of_producer};
+use leat_metadata::Topic;
 use leat_node::server::Server;
-use leat_operators::stage::StageError;
+use leat_operators::stage::{StageError, header};
 use leat_planner::compile::NewRecord;
 use leat_protocol::partitioner;
 use leat_protocol::records::{self, BatchHeader, Builder};
+use leat_sql_runtime::connectors::{WRITER_HEADER, writer_of};
 use leat_sql_runtime::{Pipelines, records_from, tables};
 use leat_state::{Group, Store};
 use leat_storage::GroupId;
@@ -34,6 +35,14 @@ pub(super) struct Row {
     pub(super) key: Option<Bytes>,
     pub(super) timestamp: i64,
     pub(super) is_tombstone: bool,
+}
+
+/// Whose tombstones [`delete`] writes.
+pub(super) enum Deleter<'a> {
+    Client,
+    Successor(FencedWriter<'a>),
+    /// A sink applies these to no row of a running pipeline, even one that is written meanwhile.
+    EndedPipeline,
 }
 
 /// The outcome of [`delete`].
@@ -113,11 +122,10 @@ pub(super) async fn has_moved_key(pipelines: &Pipelines, topic: &Topic, places_k
 }
 
 /// Deletes each key whose latest record is a tombstone or was written by an own pipeline, if `select`
-/// returns the timestamp for its tombstone. `select` also gets the record's partition. Without a `writer`,
-/// the tombstones are written as a client's.
+/// returns the timestamp for its tombstone. `select` also gets the record's partition.
 pub(super) async fn delete(
     pipelines: &Pipelines,
-    writer: &mut Option<FencedWriter<'_>>,
+    writer: &mut Deleter<'_>,
     topic: &Topic,
     is_own: impl Fn(u64) -> bool,
     mut select: impl FnMut(&Row, i32) -> Option<i64>,
@@ -171,11 +179,16 @@ pub(super) async fn delete(
 
 async fn write(
     pipelines: &Pipelines,
-    writer: &mut Option<FencedWriter<'_>>,
+    writer: &mut Deleter<'_>,
     group: GroupId,
     tombstones: &[NewRecord],
 ) -> Result<(), Failure> {
-    let Some(writer) = writer else { return values::write(pipelines, group, tombstones).await };
+    let ended = [header(WRITER_HEADER, u64::MAX)];
+    let writer = match writer {
+        Deleter::Client => return values::write(pipelines, group, tombstones, &[]).await,
+        Deleter::EndedPipeline => return values::write(pipelines, group, tombstones, &ended).await,
+        Deleter::Successor(writer) => writer,
+    };
     writer.require_pending().await?;
     let fill = |batch: &mut Builder| {
         tombstones.iter().for_each(|it| batch.push(it.timestamp.unwrap_or(0), it.key.as_deref(), None, &[]));
@@ -192,9 +205,10 @@ async fn read(
 ) -> Result<Option<i64>, Failure> {
     let Some((batches, next_offset)) = records_from(server, group, offset).await? else { return Ok(None) };
     for batch in batches {
-        let writer = pipeline_of_producer(BatchHeader::parse(&batch)?.producer_id);
+        let producer_id = BatchHeader::parse(&batch)?.producer_id;
         for record in records::records(&batch, BATCH_BYTES_MAX)? {
             let record = record?;
+            let writer = writer_of(producer_id, &record.headers);
             visit(Row { writer, is_tombstone: record.value.is_none(), timestamp: record.timestamp, key: record.key });
         }
     }

@@ -10,6 +10,7 @@ use leat_node::schema_validation::{CATCH_UP_TIMEOUT, RecordValidator, VALIDATION
 use leat_node::server::Server;
 use leat_planner::compile::NewRecord;
 use leat_planner::notice::{Code, Notice};
+use leat_protocol::records::Header;
 use leat_protocol::{Uuid, partitioner};
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::budget::max_message_bytes;
@@ -99,7 +100,7 @@ pub(super) async fn commit(pipelines: &Pipelines, writes: Vec<PendingWrites>) ->
         let count = topic.partitions.len().max(1);
         for record in records {
             let partition = record.key.as_deref().map_or(total % count, |key| partitioner::for_key(key, count));
-            all.push(&pipelines.server, topic, i32::try_from(partition).unwrap_or(0), record);
+            all.push(&pipelines.server, topic, i32::try_from(partition).unwrap_or(0), record, &[]);
             total += 1;
         }
     }
@@ -107,12 +108,17 @@ pub(super) async fn commit(pipelines: &Pipelines, writes: Vec<PendingWrites>) ->
 }
 
 /// Writes records to one partition, whatever their keys.
-pub(super) async fn write(pipelines: &Pipelines, group: GroupId, records: &[NewRecord]) -> Result<(), Failure> {
+pub(super) async fn write(
+    pipelines: &Pipelines,
+    group: GroupId,
+    records: &[NewRecord],
+    headers: &[Header],
+) -> Result<(), Failure> {
     let (image, mut all) = (pipelines.server.image(), WriteSet::default());
     let topic =
         image.topic_by_id(group.topic_id).ok_or_else(|| Failure::new(ErrorKind::NotFound, "the topic was deleted"))?;
     for record in records {
-        all.push(&pipelines.server, topic, group.partition, record.clone());
+        all.push(&pipelines.server, topic, group.partition, record.clone(), headers);
     }
     write_all(pipelines, all).await
 }

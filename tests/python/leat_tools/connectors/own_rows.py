@@ -1,5 +1,7 @@
 """A sink gets only changes, deletes only its own rows, and retries what can succeed later."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 from ..wait import wait_until
 from .postgres_source import Source
 from .rig import Rig
@@ -38,6 +40,27 @@ def test_two_filters_share_a_sink(rig: Rig) -> None:
     db.wait_rows("TABLE o ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
 
 
+def test_smoke_a_key_that_moves_between_two_pipelines_keeps_its_row(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    leat.sql("INSERT INTO o SELECT * FROM t WHERE v = 'a'; INSERT INTO o SELECT * FROM t WHERE v = 'b'")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "a"), (2, "b")])
+    # The deletion follows the new row.
+    leat.sql("PAUSE INSERT_o_1")
+    db.execute("UPDATE t SET v = 'b'")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "b"), (2, "b")])
+    leat.restart(1)
+    leat.sql("RESUME INSERT_o_1")
+    db.execute("INSERT INTO t SELECT n, 'a' FROM generate_series(3, 200) n")
+    for step in range(6):
+        db.execute(f"UPDATE t SET v = CASE (id + {step}) % 3 WHEN 0 THEN 'a' WHEN 1 THEN 'b' ELSE 'c' END WHERE id > 1")
+    expected = db.execute("SELECT * FROM t WHERE v < 'c' ORDER BY 1")
+    db.wait_rows("TABLE o ORDER BY 1", expected)
+    leat.wait_rows("SELECT * FROM o ORDER BY id", expected)
+    db.execute("DELETE FROM o")
+    leat.sql("RESUME o RESYNC")
+    db.wait_rows("TABLE o ORDER BY 1", expected)
+
+
 def test_a_copy_from_the_latest_record_deletes_rows_that_were_there(rig: Rig) -> None:
     db, leat = rig.db, copied(rig).leat
     db.execute("INSERT INTO o TABLE t")
@@ -54,6 +77,39 @@ def test_a_result_that_fails_keeps_the_previous_row(rig: Rig) -> None:
     db.wait_rows("TABLE o ORDER BY 1", [(1, "10"), (2, "5")])
 
 
+def test_smoke_a_failure_after_a_join_or_an_aggregate_keeps_the_previous_row(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, u int, n int", "VALUES (1, 1, 1), (2, 1, 2), (3, 2, 0)")
+    source.create("u", "id int PRIMARY KEY, n int", "VALUES (1, 10), (2, 20)")
+    queries = {
+        "joined": "SELECT t.id, u.n / t.n FROM t JOIN u ON u.id = t.u",
+        "filtered": "SELECT t.id, u.n / t.n FROM t JOIN u ON u.id = t.u WHERE u.n / t.n > 0",
+        "derived": "SELECT x.id, x.n FROM (SELECT id, u, 10 / n AS n FROM t) x JOIN u ON u.id = x.u",
+        "grouped": "SELECT id, 10 / SUM(n) FROM t GROUP BY id",
+        "having": "SELECT id, 10 / SUM(n) FROM t GROUP BY id HAVING 10 / SUM(n) > 0",
+        "argument": "SELECT id, SUM(10 / n) FROM t GROUP BY id",
+        "rejoined": "SELECT x.id, x.n FROM (SELECT id, u, 10 / SUM(n) AS n FROM t GROUP BY id, u) x JOIN u ON u.id = x.u",
+        "ranked": "SELECT id, 10 / n FROM (SELECT *, ROW_NUMBER() OVER (ORDER BY id) AS r FROM t) x WHERE r <= 3",
+    }
+    source.read("t")
+    source.read("u")
+    for name, query in queries.items():
+        db.execute(f"CREATE TABLE o_{name} (id int PRIMARY KEY, n bigint); INSERT INTO o_{name} VALUES (3, -1)")
+        leat.sql(sink(f"o_{name}", f"o_{name}") + f"INSERT INTO o_{name} {query}")
+    for change, expected in (
+        ("", [(1, 10), (2, 5)]),
+        ("UPDATE t SET n = 0 WHERE id = 1; UPDATE t SET n = 5 WHERE id = 2", [(1, 10), (2, 2)]),
+        ("UPDATE t SET n = 10 WHERE id = 1; UPDATE t SET n = 0 WHERE id = 2", [(1, 1), (2, 2)]),
+        ("DELETE FROM t WHERE id > 1", [(1, 1)]),
+    ):
+        if change:
+            leat.restart(1)
+            db.execute(change)
+        for name in queries:
+            db.wait_rows(f"TABLE o_{name} ORDER BY 1", [*expected, (3, -1)])
+    assert not any(it["rejected"] for it in leat.connectors().values())
+
+
 def test_a_resync_deletes_what_only_an_earlier_pipeline_wrote(rig: Rig) -> None:
     source = copied(rig)
     db, leat = rig.db, rig.leat
@@ -68,6 +124,25 @@ def test_a_resync_deletes_what_only_an_earlier_pipeline_wrote(rig: Rig) -> None:
     leat.sql("RESUME o RESYNC")
     db.execute("INSERT INTO t VALUES (3, 'c')")
     db.wait_rows("TABLE o ORDER BY 1", [(1, "a", "kept"), (3, "c", None), (9, "mine", None)])
+
+
+def test_a_kill_during_a_resync_stops_no_pipeline_and_loses_no_row(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    db.execute("INSERT INTO t SELECT n, 'old' FROM generate_series(3, 5000) n")
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(5000,)])
+    leat.sql("TERMINATE INSERT_o_1; INSERT INTO o SELECT * FROM t WHERE v <> 'old'")
+    with ThreadPoolExecutor() as pool:
+        for step in range(6):
+            resync = pool.submit(leat.sql, "RESUME o RESYNC")
+            for part in range(10):
+                db.execute(f"UPDATE t SET v = 'new' WHERE id % 100 = {10 * step + part}")
+                assert "PAUSED" not in str(leat.sql("SHOW PIPELINES")).upper()
+            leat.kill(1)
+            resync.exception()
+            leat.start(1)
+    leat.sql("RESUME o RESYNC")
+    db.wait_rows("TABLE o ORDER BY 1", db.execute("SELECT * FROM t WHERE v <> 'old' ORDER BY 1"))
 
 
 def test_sinks_wait_for_each_other_across_a_foreign_key(rig: Rig) -> None:

@@ -24,6 +24,7 @@ SCHEMA = """
 
     CREATE TABLE people (id int PRIMARY KEY, name text);
     CREATE TABLE large (id int PRIMARY KEY, customer int REFERENCES people, amount numeric(12, 2));
+    CREATE TABLE regional (id int PRIMARY KEY, region text);
     CREATE TABLE named (id int PRIMARY KEY, name text);
     CREATE TABLE totals (region text PRIMARY KEY, n bigint, total numeric(20, 2))"""
 # The source has the order 99, which never passes the filter.
@@ -34,6 +35,8 @@ QUERIES = {
     "named": "SELECT o.id, c.name FROM orders o JOIN customers c ON c.id = o.customer",
     "totals": "SELECT region, COUNT(*), SUM(amount) FROM orders o JOIN customers c ON c.id = o.customer GROUP BY region",
 }
+# Two pipelines write it.
+REGIONAL = "SELECT id, region FROM customers WHERE region"
 STEPS = 25
 
 
@@ -46,6 +49,7 @@ class Run:
         for name in "customers", "orders":
             self.source.read(name)
         self.leat.sql("".join(f"{sink(name, name)} INSERT INTO {name} {query};" for name, query in QUERIES.items()))
+        self.leat.sql(sink("regional", "regional") + "".join(f"INSERT INTO regional {REGIONAL} = '{it}';" for it in ("eu", "us")))
 
     def write(self) -> None:
         draw, statements = self.draw, []
@@ -69,8 +73,9 @@ class Run:
         self.db.execute("ALTER TABLE orders ALTER amount TYPE numeric(12, 2)")
         self.amount_max = 5000
         self.write()
-        self.resume()
-        replace(self.leat, "orders")
+        if self.draw.randrange(2):
+            self.resume()
+            replace(self.leat, "orders")
 
     def rename(self) -> None:
         self.db.execute("ALTER TABLE customers RENAME name TO title")
@@ -97,7 +102,7 @@ class Run:
         self.partitions.append(number)
 
     def pause(self) -> None:
-        name = self.draw.choice(["customers", "orders", *QUERIES, *(f"INSERT_{name}_1" for name in QUERIES)])
+        name = self.draw.choice(["customers", "orders", "regional", "INSERT_regional_1", *QUERIES, *(f"INSERT_{name}_1" for name in QUERIES)])
         self.leat.sql(f"PAUSE {name}")
         self.paused.add(name)
 
@@ -130,6 +135,7 @@ class Run:
         for name, query in QUERIES.items():
             expected = self.db.execute(f"{query.replace('name', self.name)} UNION ALL SELECT {OWN_ROWS[name]} ORDER BY 1")
             self.db.wait_rows(f"TABLE {name} ORDER BY 1", expected)
+        self.db.wait_rows("TABLE regional ORDER BY 1", self.db.execute(f"{REGIONAL} IN ('eu', 'us') ORDER BY 1"))
 
 
 def test_targets_end_equal_to_their_queries(rig: Rig) -> None:

@@ -28,10 +28,52 @@ def test_smoke_the_steps_of_the_manual_migrate_a_table(rig: Rig) -> None:
     leat.sql(f"CREATE CONNECTION shop WITH ({db.options()});" + in_leat.replace(" OR REPLACE", "") + "INSERT INTO archive SELECT * FROM orders")
     db.wait_rows("TABLE archive ORDER BY 1", db.execute("TABLE orders ORDER BY 1"))
     db.execute(in_postgres + f"UPDATE orders SET amount = 1500, note = 'large' WHERE id = 1; INSERT INTO orders VALUES ({2**40}, 3, 'new')")
-    wait_until("the source warns", lambda: "amount as DECIMAL(12, 2)" in str(leat.connectors()["orders"]["warnings"]))
+    db.wait_rows("SELECT id, amount FROM archive ORDER BY 1", db.execute("SELECT id, amount FROM orders ORDER BY 1"))
     leat.sql(in_leat)
     db.wait_rows("TABLE archive ORDER BY 1", db.execute("TABLE orders ORDER BY 1"))
     assert all(record["value"] for record in leat.consume("archive")), "a row was deleted on the way"
+
+
+def test_smoke_wider_types_and_added_columns_need_no_statement(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, amount numeric(5, 2)", "VALUES (1, 1), (2, 2)")
+    source.read("t", options=", 'schema.change.behavior'='evolve'")
+    db.execute("CREATE TABLE whole (LIKE t INCLUDING ALL); CREATE TABLE listed (LIKE t INCLUDING ALL); CREATE TABLE direct (LIKE t INCLUDING ALL)")
+    leat.sql(sink("whole", "whole") + sink("listed", "listed") + sink("direct FROM t", "direct"))
+    leat.sql("INSERT INTO whole SELECT * FROM t; INSERT INTO listed SELECT id, amount FROM t")
+    db.wait_rows("SELECT count(*) FROM whole, listed, direct", [(8,)])
+    for table in "whole", "listed", "direct", "t":
+        db.execute(f"ALTER TABLE {table} ALTER id TYPE bigint, ALTER amount TYPE numeric(12, 2)")
+    db.execute(f"UPDATE t SET amount = 1500 WHERE id = 1; INSERT INTO t VALUES ({2**40}, 3)")
+    for table in "whole", "listed", "direct":
+        db.wait_rows(f"TABLE {table} ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
+    db.execute("ALTER TABLE whole ADD note text; ALTER TABLE listed ADD note text DEFAULT 'own'; ALTER TABLE t ADD note text DEFAULT 'a'")
+    db.execute("UPDATE t SET amount = amount + 1, note = 'b' WHERE id = 2")
+    db.wait_rows("TABLE whole ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
+    db.wait_rows("TABLE listed ORDER BY 1", db.execute("SELECT id, amount, 'own' FROM t ORDER BY 1"))
+    assert not any(it["rejected"] for it in leat.connectors().values()), leat.connectors()
+
+
+def test_declared_types_stay_until_their_own_column_changes(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    for name, options in ("t", ""), ("fixed", ", 'schema.change.behavior'='ignore'"):
+        source.create(name, "id int PRIMARY KEY, narrow bigint, n int", "VALUES (1, 1, 1)")
+        source.read(name, "(id INT, narrow INT, n INT)", options)
+        db.execute(f"ALTER TABLE {name} ALTER n TYPE bigint, ADD v text; UPDATE {name} SET n = {2**40}")
+    leat.wait_rows("SELECT * FROM t", [[1, 1, 2**40]])
+    assert str(leat.sql("SHOW CREATE TABLE t")).count("BIGINT") == 1
+    source.warns("fixed", "n as BIGINT")
+    source.refuses("other", "widen, evolve or ignore", options=", 'schema.change.behavior'='lenient'")
+
+
+def test_a_source_runs_on_if_a_reader_cannot_follow(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n int", "VALUES (1, 1)")
+    source.read("t")
+    leat.sql("CREATE MATERIALIZED VIEW total AS SELECT SUM(n) AS n FROM t")
+    db.execute("ALTER TABLE t ALTER n TYPE bigint; INSERT INTO t VALUES (2, 2)")
+    source.warns("t", "cannot follow the columns in PostgreSQL: total")
+    leat.wait_rows("SELECT n FROM total", [[3]])
 
 
 def test_a_rename_or_the_loss_of_a_used_column_skips_no_change(rig: Rig) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pyarrow as pa
 
+from ..connectors.rig import Brokers
 from ..wait import wait_until
 from .lakes import Lake
 from .rig import Rig
@@ -217,23 +218,62 @@ def test_a_decimal_can_have_more_integer_digits_than_the_table_but_no_larger_sca
     assert str(sink.table.schema().find_type("price")) == "decimal(9, 2)"
 
 
-def test_a_newer_schema_of_an_undeclared_topic_gets_a_warning_until_the_sink_is_replaced(rig: Rig) -> None:
+def produce_avro(leat: Brokers, **row: int) -> None:
+    schema = {"type": "record", "name": "Event", "fields": [{"name": name, "type": "int", "default": 0} for name in row]}
+    leat.command("schema", "register", "events-value", "-", text=json.dumps(schema))
+    leat.command("produce", "events", "--subject", "events-value", text=json.dumps(row))
+
+
+def test_a_newer_schema_of_an_undeclared_topic_adds_its_columns(rig: Rig) -> None:
     leat = rig.writers(lake := rig.in_directory())
     leat.command("topic", "create", "events", "--partitions", 1)
     sink = Sink(rig, leat, lake, "lake")
-
-    def produce(**row: int) -> None:
-        schema = {"type": "record", "name": "Event", "fields": [{"name": name, "type": "int", "default": 0} for name in row]}
-        leat.command("schema", "register", "events-value", "-", text=json.dumps(schema))
-        leat.command("produce", "events", "--subject", "events-value", text=json.dumps(row))
-
-    produce(a=1)
+    produce_avro(leat, a=1)
     sink.read_from("events")
     sink.verify([(1,)])
     assert not leat.connectors()["lake"]["warnings"]
-    produce(a=2, b=2)
+    produce_avro(leat, a=2, b=2)
+    sink.verify([(1, None), (2, 2)])
+    with sink.paused():
+        produce_avro(leat, a=3, b=3, c=3)
+        produce_avro(leat, a=4, b=4, c=4, d=4)
+    sink.verify([(1, None, None, None), (2, 2, None, None), (3, 3, 3, None), (4, 4, 4, 4)])
+    assert not leat.connectors()["lake"]["warnings"]
+
+
+def test_a_newer_schema_of_a_declared_topic_gets_a_warning(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    leat.command("topic", "create", "events", "--partitions", 1)
+    produce_avro(leat, a=1)
+    leat.sql("CREATE STREAM declared (a INT) WITH (kafka_topic='events', value_format='avro')")
+    sink = Sink(rig, leat, lake, "lake")
+    sink.read_from("declared")
+    produce_avro(leat, a=2, b=2)
     sink.verify([(1,), (2,)])
-    wait_until("the sink warns", lambda: "newer schema" in str(leat.connectors()["lake"]["warnings"]))
-    sink.read_from("events", "OR REPLACE")
-    produce(a=3, b=3)
-    sink.verify([(1, None), (2, None), (3, 3)])
+    assert "add them to the input" in str(leat.connectors()["lake"]["warnings"])
+
+
+def test_a_rejected_record_is_not_also_appended_once_its_column_is_wider(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    declare(leat, "input", "n INT", partitions=1)
+    sink = Sink(rig, leat, lake, "lake")
+    sink.read_from("input")
+    append(leat, "input", [{"n": 1}, {"n": 2**40}])
+    sink.verify([(1,)])
+    declare(leat, "input", "n BIGINT", "OR REPLACE", partitions=1)
+    append(leat, "input", [{"n": 2**41}])
+    sink.verify([(1,), (2**41,)])
+    assert len(leat.consume("lake-rejected")) == 1
+
+
+def test_many_rejected_rows_split_no_commit_and_are_rejected_once(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    declare(leat, "input", "id INT PRIMARY KEY, u UUID", partitions=1)
+    upsert(leat, "input", {key: {"u": "no UUID" if key % 2 else None} for key in range(50_000)})
+    sink = Sink(rig, leat, lake, "lake", {"maintenance": "false", "commit-interval": "1 h"})
+    sink.read_from("input")
+    wait_until("rows are rejected", lambda: leat.connectors()["lake"]["rejected"] > 10_000, interval_s=0.01)
+    leat.restart(1)
+    sink.wait_rows(counted((key, None) for key in range(0, 50_000, 2)))
+    assert len(sink.table.snapshots()) == 1
+    assert len(leat.consume("lake-rejected")) == 25_000

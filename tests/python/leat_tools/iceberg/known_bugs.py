@@ -213,6 +213,7 @@ def test_deletions_reach_a_file_that_was_rewritten_meanwhile(rig: Rig) -> None:
         assert held.release() == 409
         sink.wait()
         sink.finish()
+        assert leat.connectors()[sink.name]["retries"] == 0
 
 
 def survive_other_engines(rig: Rig, lake: Lake) -> None:
@@ -242,6 +243,8 @@ def survive_other_engines(rig: Rig, lake: Lake) -> None:
 
     sink.spark("DELETE FROM {table} WHERE id % 10 < 4 AND id > 0")
     sink.model = {key: v for key, v in sink.model.items() if key % 10 >= 4 or key <= 0}
+    sink.advance()
+    assert sink.leat.connectors()["keyed"]["retries"] == 0, "the sink has read all keys again"
     sink.leat.sql("ALTER TABLE keyed SET ('maintenance'='true')")
     sink.advance(4)
     sink.finish()

@@ -5,7 +5,7 @@ from itertools import product
 from pathlib import Path
 
 from .rig import Rig
-from .sink import Workload
+from .sink import Workload, workloads
 
 
 def test_foreign_rows_are_replaced_by_key_without_a_retry(rig: Rig) -> None:
@@ -56,3 +56,20 @@ def test_a_sink_does_not_commit_on_the_metadata_of_a_deleted_table(rig: Rig) -> 
         leat.resume(1)
         sink.finish()
         assert all(str(uuid) not in file.read_text() for file in location.glob("metadata/*.metadata.json"))
+
+
+def test_a_compaction_that_conflicts_with_a_deletion_is_given_up(rig: Rig) -> None:
+    proxy = rig.catalog_proxy()
+    leat = rig.writers(lake := rig.in_catalog(proxy.port))
+    for sink in workloads(rig, leat, lake, {"maintenance": "false"}):
+        sink.advance(5)
+        sink.spark("ALTER TABLE {table} SET TBLPROPERTIES ('write.delete.mode'='merge-on-read')")
+        held = proxy.hold(sink.name)
+        leat.sql(f"ALTER TABLE {sink.name} SET ('maintenance'='true')")
+        held.wait()
+        sink.spark("DELETE FROM {table} WHERE id % 7 = 0")
+        sink.model = {key: v for key, v in sink.model.items() if key % 7}
+        assert held.release() == 409
+        sink.advance(3)
+        sink.finish()
+        assert leat.connectors()[sink.name]["retries"] == 0

@@ -50,8 +50,7 @@ def delete_all_records(leat: Brokers, topic: str) -> None:
 
 def test_deleted_records_stop_the_sink_until_a_resync(rig: Rig) -> None:
     leat = rig.writers(lake := rig.in_directory(), settings={"leat.pipeline.held.bytes.max": 0, "log.retention.check.interval.ms": 100})
-    # Records without keys may all go to a partition in which the sink has no position yet, and that gives only a warning.
-    for sink in workloads(rig, leat, lake, partitions=1):
+    for sink in workloads(rig, leat, lake):
         delivered = sink.model
         with sink.paused():
             sink.change()
@@ -61,6 +60,18 @@ def test_deleted_records_stop_the_sink_until_a_resync(rig: Rig) -> None:
         assert f"RESUME {sink.name} RESYNC" in sink.wait_failure()
         leat.sql(f"RESUME {sink.name} RESYNC")
         sink.finish()
+
+
+def test_deleted_records_stop_a_sink_that_has_no_position_yet(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory(), settings={"leat.pipeline.held.bytes.max": 0, "log.retention.check.interval.ms": 100})
+    sink = Workload(rig, leat, lake, "keyless")
+    with sink.paused():
+        sink.change()
+        delete_all_records(leat, sink.topic)
+        sink.model = {}
+    assert "RESUME keyless RESYNC" in sink.wait_failure()
+    leat.sql("RESUME keyless RESYNC")
+    sink.finish()
 
 
 def test_otherwise_a_resync_fills_new_columns_if_there_is_a_key(rig: Rig) -> None:

@@ -1,25 +1,30 @@
-//! Reads the committed records of a sink's topic. It never skips one without an error or a warning.
+//! Reads the committed records of a sink's topic. It never skips one without an error.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leat_client::{ConsumerRecord, Start, TopicPartition};
 use leat_connector_api::{Change, Error, Position, Reporter, Result, SinkInput, Table};
+use leat_metadata::SQL_REVISION_LEVEL;
 use leat_sql_runtime::account::Reservation;
+use leat_sql_runtime::connectors::evolution::Evolution;
 use leat_state::Backend;
 
 use super::cut::Cuts;
 use super::progress::{Progress, next_offset, set_position};
 use super::rejections::RejectionIndex;
 use super::rows::{RowDecoder, undecoded};
+use super::writers::{Delivery, Writers};
 use crate::clients::{END_CHECK_INTERVAL, unavailable};
 use crate::key_set::KeySet;
 use crate::task::Task;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 const SCHEMA_WARNING: &str = "newer schema";
+const EVOLUTION_INTERVAL: Duration = Duration::from_millis(100);
 const DRIVER_BUFFER_BYTES_MIN: u64 = 2 << 20;
 
 pub(super) struct Input<'a> {
@@ -31,6 +36,10 @@ pub(super) struct Input<'a> {
     records: Vec<ConsumerRecord>,
     changes: VecDeque<Change>,
     rejections: RejectionIndex,
+    /// Without a key: where records were rejected that other columns may decode, and so would write as well.
+    undecodable: Vec<(i32, Range<i64>)>,
+    /// For a topic of its own with a key.
+    writers: Option<Writers<'a>>,
     reservation: Reservation,
     driver_buffers: Reservation,
     /// The end offsets at the last seek, or of the current cut, that the consumer has not reached.
@@ -54,7 +63,9 @@ impl<'a> Input<'a> {
         table: &'a Table,
         applies_cuts: bool,
     ) -> Result<Input<'a>> {
+        let has_writers = decoder.has_own_topic() && !table.primary_key.is_empty();
         let mut input = Input {
+            writers: has_writers.then(|| Writers::new(task, &progress.topic)),
             task,
             progress,
             table,
@@ -62,6 +73,7 @@ impl<'a> Input<'a> {
             records: Vec::new(),
             changes: VecDeque::new(),
             rejections: RejectionIndex::default(),
+            undecodable: Vec::new(),
             reservation: task.account.reservation(),
             driver_buffers: task.account.reservation(),
             unread_ends: Vec::new(),
@@ -74,7 +86,12 @@ impl<'a> Input<'a> {
         };
         task.status.set_warning(table.id, SCHEMA_WARNING, None);
         let mut positions = input.positions();
-        if progress.state.borrow().resync_id != table.resync_id {
+        let is_resync = progress.state.borrow().resync_id != table.resync_id;
+        input.set_first_offsets(is_resync).await?;
+        if !is_resync && table.primary_key.is_empty() {
+            input.undecodable = progress.undecodable_ranges();
+        }
+        if is_resync {
             for position in std::mem::take(&mut positions) {
                 match input.start_offsets(&[position]).await {
                     Ok(Some(_)) => positions.push(position),
@@ -87,6 +104,31 @@ impl<'a> Input<'a> {
             return Err(input.needs_resync("its topic has lost records that were already delivered"));
         }
         Ok(input)
+    }
+
+    fn has_level_6(&self) -> bool {
+        self.task.server.image().level() >= SQL_REVISION_LEVEL
+    }
+
+    /// A new sink does without the records that were deleted before it was created. So does one after `RESYNC`, also
+    /// without those that it has delivered, which retention may delete before its driver starts.
+    async fn set_first_offsets(&self, is_resync: bool) -> Result<()> {
+        let Progress { topic, consumer, state, .. } = self.progress;
+        if !self.has_level_6() || !(is_resync || state.borrow().first_offsets.is_empty()) {
+            return Ok(());
+        }
+        let log_starts = consumer.beginning_offsets(&topic.partitions()).await.map_err(unavailable)?;
+        let first = (0..).zip(self.progress.hold()).map(|(partition, hold)| {
+            let log_start = log_starts.get(&topic.partition(partition)).copied().unwrap_or(0);
+            match hold {
+                i64::MAX if is_resync => log_start,
+                i64::MAX => 0,
+                _ if is_resync => log_start.max(hold),
+                _ => log_start,
+            }
+        });
+        state.borrow_mut().first_offsets = first.collect();
+        Ok(())
     }
 
     fn needs_resync(&self, cause: &str) -> Error {
@@ -105,8 +147,13 @@ impl<'a> Input<'a> {
         let (hold, mut starts) = (self.progress.hold(), Vec::new());
         for (partition, log_start) in consumer.beginning_offsets(&topic.partitions()).await.map_err(unavailable)? {
             let next = next_offset(positions, partition.partition);
-            if next > 0 && next < log_start {
-                let cause = format!("the records of {partition} from offset {next} to {log_start} were deleted");
+            let first = match &self.progress.state.borrow().first_offsets[..] {
+                _ if next > 0 => next,
+                [] => log_start,
+                offsets => offsets.get(partition.partition as usize).copied().unwrap_or(0),
+            };
+            if first < log_start {
+                let cause = format!("the records of {partition} from offset {first} to {log_start} were deleted");
                 return Err(self.needs_resync(&cause));
             }
             if next > 0 && next < hold[partition.partition as usize] && topic.is_compacted {
@@ -144,12 +191,25 @@ impl<'a> Input<'a> {
         drop(self.task.reserve(bytes).await?);
         self.reservation.set(bytes as u64);
         self.decoder.load_schemas(&self.task.pipelines, &self.records).await?;
-        if let Some(warning) = self.decoder.newer_schema_warning(&self.records) {
-            self.task.status.set_warning(self.table.id, SCHEMA_WARNING, Some(&warning));
+        self.follow_schema().await;
+        let has_level_6 = self.has_level_6();
+        if let Some(writers) = self.writers.as_mut().filter(|_| has_level_6) {
+            writers.prepare(&self.records).await?;
         }
-        for record in std::mem::take(&mut self.records) {
+        for mut record in std::mem::take(&mut self.records) {
+            let (delivery, repair) = self.writers.as_mut().map(|it| it.take(&record)).unwrap_or_default();
+            repair.into_iter().for_each(|repair| progress.queue(repair));
+            match delivery {
+                Delivery::Unchanged => {}
+                Delivery::Repeated if self.replayed.is_some() => {}
+                Delivery::Repeated | Delivery::Skipped => continue,
+                Delivery::Replaced(value) => record.value = Some(value),
+            }
             let mut change = undecoded(&record);
-            if self.decoder.is_misplaced(&record, progress.topic.partition_count) || self.is_deleted_before(&change)? {
+            if self.decoder.is_misplaced(&record, progress.topic.partition_count)
+                || self.is_deleted_before(&change)?
+                || self.was_undecodable(change.position)?
+            {
                 continue;
             }
             match self.decoder.decode(&record, &mut change) {
@@ -162,6 +222,26 @@ impl<'a> Input<'a> {
             }
         }
         self.check_ends().await
+    }
+
+    /// If the polled records have a newer schema, waits for the restart with its columns, or else warns.
+    async fn follow_schema(&self) {
+        let (server, connector) = (&self.task.server, self.progress.connector);
+        let Some(id) = self.decoder.newer_schema(&server.image(), &self.records) else { return };
+        let reason = loop {
+            match self.task.pipelines.connectors.evolutions.request(&server.image(), connector, Evolution::Schema(id)) {
+                Some(reason) => break reason,
+                None => tokio::time::sleep(EVOLUTION_INTERVAL).await,
+            }
+        };
+        let warning = format!("its input has records with the newer schema {id}, whose new fields it omits: {reason}");
+        self.task.status.set_warning(self.table.id, SCHEMA_WARNING, Some(&warning));
+    }
+
+    fn was_undecodable(&mut self, position: Position) -> Result<bool> {
+        let is_in_range =
+            self.undecodable.iter().any(|it| it.0 == position.partition && it.1.contains(&position.offset));
+        Ok(is_in_range && self.rejections.contains(position)?)
     }
 
     /// See [`SinkInput::replay`].
@@ -223,11 +303,12 @@ impl SinkInput for Input<'_> {
             starts.push((partition, Start::Offset(offset)));
         }
         self.progress.reset(positions).await?;
-        if self.progress.replays_rejections() {
+        if self.progress.replays_rejections() || !self.undecodable.is_empty() {
             self.rejections.update(self.task, &self.progress.rejected_topic).await?;
         }
         self.unread_ends = Vec::from_iter(consumer.end_offsets(&partitions).await.map_err(unavailable)?);
         self.cuts.iter_mut().for_each(Cuts::clear);
+        self.writers.iter_mut().for_each(Writers::clear);
         (self.is_reading_cut, self.returned) = (false, (Vec::new(), 0));
         consumer.assign(&partitions).await.map_err(unavailable)?;
         consumer.seek_many(&starts).await.map_err(unavailable)?;
@@ -275,7 +356,7 @@ impl SinkInput for Input<'_> {
 
     fn is_within_cut(&self) -> bool {
         // The last change is kept back until the end is reached.
-        self.is_reading_cut && !self.changes.is_empty() && !self.progress.has_many_rejections()
+        self.is_reading_cut && !self.changes.is_empty()
     }
 
     fn has_caught_up(&self) -> bool {
@@ -286,6 +367,7 @@ impl SinkInput for Input<'_> {
         for (change, reason) in changes {
             self.progress.reject(change, reason, self.rejections.contains(change.position)?);
         }
+        self.progress.unlist_rejections().into_iter().try_for_each(|it| self.rejections.insert(self.task, it))?;
         self.progress.wait_until_stored().await;
         Ok(())
     }

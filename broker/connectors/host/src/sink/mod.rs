@@ -6,6 +6,7 @@ mod input;
 mod progress;
 mod rejections;
 mod rows;
+mod writers;
 
 use std::time::Duration;
 

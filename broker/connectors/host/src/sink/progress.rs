@@ -24,7 +24,7 @@ use crate::topic::{Topic, header};
 const STORE_INTERVAL: Duration = Duration::from_millis(500);
 const WRITER_IDS_MAX: usize = 16;
 
-/// The state lists the rejections that are not acknowledged, and must fit a record.
+/// The state lists so many rejections that are not acknowledged, since it must fit a record.
 const PENDING_REJECTIONS_MAX: usize = 10_000;
 
 /// The position of a sink's task (docs/disk.md, "Positions of connectors").
@@ -46,12 +46,15 @@ pub(super) struct SinkState {
     next_hold: Vec<i64>,
     #[prost(int64, tag = "6")]
     next_hold_ms: i64,
-    /// The last record of each partition that the driver has rejected and acknowledged.
+    /// The last record of each partition that the driver has rejected, apart from those in `rejected`.
     #[prost(message, repeated, tag = "7")]
     last_rejected: Vec<Position>,
     /// Of the last runs that have written to the target, ascending.
     #[prost(fixed64, repeated, tag = "8")]
     writer_ids: Vec<u64>,
+    /// By partition, the records before this may be gone although the sink has no position there. From feature level 6.
+    #[prost(int64, repeated, tag = "9")]
+    pub(super) first_offsets: Vec<i64>,
 }
 
 impl SinkState {
@@ -74,15 +77,17 @@ impl SinkState {
 
 pub(super) struct Progress<'a> {
     task: &'a Task,
-    connector: &'a Connector,
+    pub(super) connector: &'a Connector,
     pub(super) topic: Topic,
     pub(super) rejected_topic: Topic,
     pub(super) consumer: Consumer,
     pub(super) state: RefCell<SinkState>,
     /// To be committed with the state.
-    rejections: RefCell<Vec<ProducerRecord>>,
+    records: RefCell<Vec<ProducerRecord>>,
     /// By partition, the offsets of the changes that were read and not acknowledged.
     pending: RefCell<Vec<Range<i64>>>,
+    /// The rejections that are neither acknowledged nor listed in the state.
+    unlisted_count: Cell<u64>,
     /// Records are polled, but are not among those yet.
     pub(super) awaits_boundary: Cell<bool>,
     /// The number of requests to store the state, and how many of them are complete.
@@ -103,7 +108,8 @@ impl<'a> Progress<'a> {
             rejected_topic: Topic::find(&task.server, connector.rejected_topic_id())?,
             consumer,
             state: RefCell::new(SinkState::decode(state).map_err(unreadable)?),
-            rejections: RefCell::default(),
+            records: RefCell::default(),
+            unlisted_count: Cell::new(0),
             awaits_boundary: Cell::new(false),
             requested: watch::Sender::new(0),
             stored: watch::Sender::new(0),
@@ -116,10 +122,11 @@ impl<'a> Progress<'a> {
         let mut requests = self.requested.subscribe();
         loop {
             let request = *requests.borrow_and_update();
-            let (records, state) = (self.rejections.take(), self.state.borrow().encode_to_vec());
+            let (records, state) = (self.records.take(), self.state.borrow().encode_to_vec());
             if !records.is_empty() || log.position() != state {
                 log.commit(&records, state.into()).await?;
-                self.task.status.add_rejected(self.connector.id(), records.len() as u64);
+                let rejected = records.iter().filter(|it| it.topic == self.rejected_topic.name);
+                self.task.status.add_rejected(self.connector.id(), rejected.count() as u64);
             }
             self.stored.send_replace(request);
             let _ = tokio::time::timeout(STORE_INTERVAL, requests.changed()).await;
@@ -158,15 +165,34 @@ impl<'a> Progress<'a> {
                 set_position(&mut state.last_rejected, position);
             }
         }
-        self.task.status.add_rows(self.connector.id(), count);
+        let unlisted = self.unlisted_count.get().min(count);
+        self.unlisted_count.update(|it| it - unlisted);
+        self.task.status.add_rows(self.connector.id(), count - unlisted);
         if pending.iter().all(Range::is_empty) && !self.awaits_boundary.get() {
             self.report_idle();
         }
     }
 
-    /// Whether the driver must acknowledge its changes, even within a cut.
-    pub(super) fn has_many_rejections(&self) -> bool {
-        self.state.borrow().rejected.len() >= PENDING_REJECTIONS_MAX
+    /// Removes the rejections from the state if they are too many. A successor finds them in the rejected topic.
+    pub(super) fn unlist_rejections(&self) -> Vec<Position> {
+        let state = &mut *self.state.borrow_mut();
+        if state.rejected.len() < PENDING_REJECTIONS_MAX {
+            return Vec::new();
+        }
+        for position in &state.rejected {
+            if position.offset >= next_offset(&state.last_rejected, position.partition) {
+                set_position(&mut state.last_rejected, *position);
+            }
+        }
+        self.unlisted_count.update(|it| it + state.rejected.len() as u64);
+        std::mem::take(&mut state.rejected)
+    }
+
+    /// By partition, the offsets from its position to a later record that could not be decoded.
+    pub(super) fn undecodable_ranges(&self) -> Vec<(i32, Range<i64>)> {
+        let state = self.state.borrow();
+        let range = |it: &Position| (it.partition, next_offset(&state.delivered, it.partition)..it.offset + 1);
+        state.undecodable.iter().map(range).filter(|(_, range)| !range.is_empty()).collect()
     }
 
     /// Whether records will be read again whose rejection the state no longer lists.
@@ -200,7 +226,12 @@ impl<'a> Progress<'a> {
         let mut cause =
             vec![header("leat.reason", self.task.status.printable(reason)), header("leat.topic", &self.topic.name)];
         cause.extend(position_headers(change.position));
-        self.rejections.borrow_mut().push(self.rejected_topic.rejection(record, &cause));
+        self.queue(self.rejected_topic.rejection(record, &cause));
+    }
+
+    /// Commits a record with the next state.
+    pub(super) fn queue(&self, record: ProducerRecord) {
+        self.records.borrow_mut().push(record);
         self.request_store();
     }
 
@@ -245,6 +276,7 @@ impl<'a> Progress<'a> {
         };
         self.set_hold(lowered(&self.hold())).await?;
         self.pending.borrow_mut().fill(Range::default());
+        self.unlisted_count.set(0);
         let state = &mut *self.state.borrow_mut();
         (state.delivered, state.next_hold) = (positions.to_vec(), lowered(&state.next_hold));
         state.resync_id = self.connector.resync_id;

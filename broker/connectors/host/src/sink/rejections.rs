@@ -1,9 +1,8 @@
 //! The records that the rejected topic already has, so that a replay does not add them again.
 
-use std::str::FromStr;
-
 use leat_client::{ConsumerRecord, Header};
 use leat_connector_api::{Position, Result};
+use leat_sql_runtime::connectors::header_number;
 use leat_storage::GroupId;
 use prost::Message as _;
 
@@ -35,6 +34,11 @@ impl RejectionIndex {
         Ok(())
     }
 
+    pub(super) fn insert(&mut self, task: &Task, position: Position) -> Result<()> {
+        let positions = self.positions.get_or_insert_with(|| KeySet::new(task.pipelines.backend.clone()));
+        positions.set(&position.encode_to_vec(), true)
+    }
+
     pub(super) fn contains(&mut self, position: Position) -> Result<bool> {
         self.positions.as_mut().map_or(Ok(false), |positions| positions.contains(&position.encode_to_vec()))
     }
@@ -45,10 +49,7 @@ pub(super) fn position_headers(Position { partition, offset, leader_epoch }: Pos
 }
 
 fn position_of(record: &ConsumerRecord) -> Option<Position> {
-    let (partition, offset) = (number(record, PARTITION)?, number(record, OFFSET)?);
-    Some(Position { partition, offset, leader_epoch: number(record, LEADER_EPOCH)? })
-}
-
-fn number<T: FromStr>(record: &ConsumerRecord, name: &str) -> Option<T> {
-    str::from_utf8(record.header(name)?).ok()?.parse().ok()
+    let headers = &record.headers;
+    let (partition, offset) = (header_number(headers, PARTITION)?, header_number(headers, OFFSET)?);
+    Some(Position { partition, offset, leader_epoch: header_number(headers, LEADER_EPOCH)? })
 }

@@ -7,7 +7,8 @@ use leat_connector_api::{Change, Error, Position, Result, Table};
 use leat_formats::row_decoder::ValueDecoder;
 use leat_formats::schema::VisibleSchemas;
 use leat_formats::{Decoder, Header, ObjectReader, RecordInput};
-use leat_plan::{Format, TimestampFormat};
+use leat_metadata::Image;
+use leat_plan::{Format, Source, TimestampFormat};
 use leat_planner::compile::{Definition, SinkInput};
 use leat_protocol::partitioner;
 use leat_schema::framing::{Frame, SchemaKey};
@@ -76,18 +77,23 @@ impl<'a> RowDecoder<'a> {
         Ok(())
     }
 
-    /// The warning for records whose schema was registered after the one that the sink's columns come from.
-    pub(super) fn newer_schema_warning(&self, records: &[ConsumerRecord]) -> Option<String> {
+    pub(super) fn has_own_topic(&self) -> bool {
+        matches!(self.reader, Reader::Own(_))
+    }
+
+    /// The highest id among the records' schemas that were registered after the one that the sink's columns come from.
+    pub(super) fn newer_schema(&self, image: &Image, records: &[ConsumerRecord]) -> Option<i32> {
         let Reader::Input(reader) = &self.reader else { return None };
-        let own = reader.input.source.schemas.value.reader.as_ref()?.id?;
+        let Source { topic, schemas, .. } = &reader.input.source;
+        let own = schemas.value.reader.as_ref()?.id?;
+        // A new version has an old id if another subject has its schema.
+        let subject = schemas.value.subject.clone().unwrap_or_else(|| format!("{topic}-value"));
+        let versions = image.schemas().subject(&subject).into_iter().flat_map(|it| &it.versions);
+        let ids = Vec::from_iter(versions.map(|it| it.id));
+        let version = |id: i32| ids.iter().rposition(|it| *it == id);
+        let is_newer = |&id: &i32| id != own && version(id).zip(version(own)).map_or(id > own, |(it, own)| it > own);
         let frames = records.iter().filter_map(|it| Frame::parse(None, it.value.as_deref()?).ok());
-        let id = frames.filter_map(|frame| if let SchemaKey::Id(id) = frame.key { Some(id) } else { None }).max()?;
-        (id > own).then(|| {
-            format!(
-                "its input has records with the newer schema {id}, whose new fields it omits; to write those, add them \
-                 to the input if that is declared, and repeat the sink's statement with OR REPLACE"
-            )
-        })
+        frames.filter_map(|it| if let SchemaKey::Id(id) = it.key { Some(id) } else { None }).filter(is_newer).max()
     }
 
     /// See [`SinkInput::is_placed`].

@@ -9,10 +9,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use leat_client::{Header, ProducerRecord};
-use leat_connector_api::{Record, Result, Source, SourceOutput};
+use leat_connector_api::{Column, Record, Result, Source, SourceOutput};
 use leat_metadata::{Connector, SQL_REVISION_LEVEL};
 use leat_node::clock::timestamp_ms;
 use leat_sql_runtime::boundary::Gate;
+use leat_sql_runtime::connectors::evolution::Evolution;
 use leat_storage::GroupId;
 use tokio::time::Instant;
 
@@ -230,6 +231,11 @@ impl SourceOutput for Output<'_, '_> {
 
     fn has_level_6(&self) -> bool {
         self.task.server.image().level() >= SQL_REVISION_LEVEL
+    }
+
+    fn evolve(&self, table: usize, columns: Vec<Column>) -> Option<String> {
+        let (evolutions, image) = (&self.task.pipelines.connectors.evolutions, self.task.server.image());
+        evolutions.request(&image, self.targets[table].connector, Evolution::Columns(columns))
     }
 
     fn reader_of(&self, table: usize, column: &str) -> Option<String> {

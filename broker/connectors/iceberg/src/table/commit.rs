@@ -24,7 +24,7 @@ const REWRITTEN_DELETES_MAX: u64 = 50_000;
 const DELETE_FILES_MAX: usize = 4;
 
 /// An uploaded file.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct NewFile {
     pub(crate) id: FileId,
     pub(crate) spec_id: i32,
@@ -33,7 +33,7 @@ pub(crate) struct NewFile {
     pub(crate) target: Option<FileId>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Change {
     pub(crate) added: Vec<NewFile>,
     pub(crate) removed: BTreeSet<FileId>,
@@ -44,19 +44,20 @@ pub(crate) struct Change {
 }
 
 impl OpenTable<'_> {
-    /// `is_pinned` is as for [`OpenTable::refresh`]. `expire` returns the snapshots to remove with the commit.
+    /// With `is_pinned`, the change depends on the table's files. If another writer has done more than to append, this
+    /// then commits nothing, and returns false. `expire` returns the snapshots to remove with the commit.
     pub(crate) async fn commit(
         &mut self,
         mut change: Change,
         checkpoint: &Checkpoint,
         is_pinned: bool,
         expire: impl Fn(&Self) -> Vec<Update>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         self.write_deletes(&mut change).await?;
         let is_pinned = is_pinned || !change.removed.is_empty();
         // A tag may have been created since the last look.
-        if self.catalog.merges_commits() && !expire(self).is_empty() {
-            self.refresh(is_pinned).await?;
+        if self.catalog.merges_commits() && !expire(self).is_empty() && !self.refresh().await? && is_pinned {
+            return Ok(false);
         }
         let (mut staged, mut attempt) = (self.stage(&change, checkpoint).await?, 0);
         let latest = loop {
@@ -76,7 +77,9 @@ impl OpenTable<'_> {
             }
             let is_outdated = latest.head_id() != self.metadata.head_id()
                 || latest.last_sequence_number != self.metadata.last_sequence_number;
-            self.follow(latest, is_pinned).await?;
+            if !self.follow(latest).await? && is_pinned {
+                return Ok(false);
+            }
             if attempt == ATTEMPTS_MAX || (matches!(error, Error::Fatal(_)) && !is_outdated) {
                 return Err(error);
             }
@@ -89,7 +92,7 @@ impl OpenTable<'_> {
         }
         self.metadata = latest;
         staged.install(change, &mut self.files);
-        Ok(())
+        Ok(true)
     }
 
     /// Adds a delete file for each data file with deleted rows, and removes the files that have no use left.
@@ -106,9 +109,14 @@ impl OpenTable<'_> {
                 (_, Some(NewFile { spec_id, file, .. })) => {
                     (&file.path, *spec_id, &file.partition, file.record_count.unsigned_abs(), RowSet::default())
                 }
-                _ => unreachable!("the key index has a row of a file that is gone"),
+                // Another writer has removed the file.
+                _ => continue,
             };
+            let deleted_before = all.len();
             all.insert_all(rows);
+            if all.len() == deleted_before {
+                continue;
+            }
             if all.len() == row_count {
                 change.removed.insert(id);
                 continue;

@@ -7,6 +7,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use leat_connector_api::Result;
 use leat_values::value::Value;
 
+use super::changed;
 use super::names::{FileId, Names};
 use super::row_set::RowSet;
 use crate::format::datum::Row;
@@ -47,6 +48,8 @@ pub(crate) struct Files {
     pub(crate) live: BTreeMap<FileId, LiveFile>,
     /// The data files that were found in the table, until the sink has read their keys.
     pub(crate) unindexed: Vec<FileId>,
+    /// The data files that other writers have removed, until the index is told.
+    pub(crate) removed: Vec<FileId>,
 }
 
 impl LiveFile {
@@ -112,15 +115,21 @@ impl Files {
             live.extend(entries.iter().map(|it| (names.next_id(), LiveFile::new(it, manifest.spec_id, path.clone()))));
         }
         drop(reads);
-        let mut files = Files { manifests, live, unindexed: Vec::new() };
+        let mut files = Files { manifests, live, ..Files::default() };
         files.unindexed = files.data().map(|it| it.0).collect();
-        files.load_deletes(storage).await?;
+        files.load_deletes(storage, |_, _| true).await?;
         Ok(files)
     }
 
-    /// Moves on to the current snapshot if that only adds data files. Otherwise the files are unusable.
-    pub(super) async fn follow_appends(&mut self, storage: &Storage, table: &Metadata, names: &Names) -> Result<bool> {
-        let Some(snapshot) = table.head() else { return Ok(false) };
+    /// Moves on to the current snapshot of `table`, and returns whether that only adds data files. After an error, the
+    /// files are unusable.
+    pub(super) async fn follow(
+        &mut self,
+        storage: &Storage,
+        (previous, table): (&Metadata, &Metadata),
+        names: &Names,
+    ) -> Result<bool> {
+        let (snapshot, mut added_deletes) = (table.head().ok_or_else(changed)?, BTreeSet::new());
         let manifests = read_manifest_list(storage, snapshot).await?;
         let paths = |manifests: &[Manifest]| BTreeSet::from_iter(manifests.iter().map(|it| it.path.clone()));
         let (old, new) = (paths(&self.manifests), paths(&manifests));
@@ -131,21 +140,48 @@ impl Files {
             for entry in read_manifest(storage, table, manifest).await? {
                 match moved.remove(&entry.file.path) {
                     Some(id) => _ = self.live.entry(id).and_modify(|it| it.manifest = path.clone()),
-                    None if entry.file.content == Content::Data => {
+                    // A rollback has brought it back, and earlier delete files may apply to it.
+                    None if entry.file_sequence_number <= previous.last_sequence_number => return Err(changed()),
+                    None => {
                         let id = names.next_id();
                         self.live.insert(id, LiveFile::new(&entry, manifest.spec_id, path.clone()));
-                        self.unindexed.push(id);
+                        match entry.file.content {
+                            Content::Data => self.unindexed.push(id),
+                            _ => _ = added_deletes.insert(id),
+                        }
                     }
-                    None => return Ok(false),
                 }
             }
         }
         self.manifests = manifests;
-        Ok(moved.is_empty())
+        let has_only_appends = moved.is_empty() && added_deletes.is_empty();
+        if !has_only_appends {
+            self.replace(storage, moved.into_values().collect(), &added_deletes).await?;
+        }
+        Ok(has_only_appends)
     }
 
-    async fn load_deletes(&mut self, storage: &Storage) -> Result<()> {
+    /// Removes files, and applies new delete files. Fails if that brings back a deleted row, which the index lacks.
+    async fn replace(&mut self, storage: &Storage, removed: BTreeSet<FileId>, added: &BTreeSet<FileId>) -> Result<()> {
+        let mut affected = BTreeSet::new();
+        for (id, file) in self.live.extract_if(.., |id, _| removed.contains(id)) {
+            affected.extend(file.targets);
+            self.removed.extend((file.content == Content::Data).then_some(id));
+        }
+        self.unindexed.retain(|id| !removed.contains(id));
+        let mut earlier = Vec::new();
+        for (id, file) in &mut self.live {
+            file.targets.retain(|target| !removed.contains(target));
+            earlier.extend(affected.contains(id).then(|| (*id, std::mem::take(&mut file.deleted))));
+        }
+        self.load_deletes(storage, |id, file| added.contains(&id) || !file.targets.is_disjoint(&affected)).await?;
+        let is_kept = |(id, rows): &(FileId, RowSet)| rows.iter().all(|row| self.live[id].deleted.contains(row));
+        if earlier.iter().all(is_kept) { Ok(()) } else { Err(changed()) }
+    }
+
+    async fn load_deletes(&mut self, storage: &Storage, selects: impl Fn(FileId, &LiveFile) -> bool) -> Result<()> {
         let deletes = self.live.iter().filter(|(_, it)| it.content == Content::PositionDeletes && it.is_parquet);
+        let deletes = deletes.filter(|(id, it)| selects(**id, it));
         let deletes = Vec::from_iter(deletes.map(|(id, it)| (*id, it.clone())));
         let ids = self.data().filter(|_| !deletes.is_empty()).map(|(id, it)| (it.path.clone(), id));
         let ids: HashMap<String, FileId> = ids.collect();

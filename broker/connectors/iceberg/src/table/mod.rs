@@ -33,10 +33,10 @@ fn changed() -> Error {
 }
 
 impl OpenTable<'_> {
-    /// Follows other writers. With `is_pinned`, the sink depends on the table's files, and fails unless others have only appended.
-    pub(crate) async fn refresh(&mut self, is_pinned: bool) -> Result<()> {
+    /// Follows other writers. Returns whether those have only appended.
+    pub(crate) async fn refresh(&mut self) -> Result<bool> {
         let latest = self.load().await?;
-        self.follow(latest, is_pinned).await
+        self.follow(latest).await
     }
 
     async fn load(&mut self) -> Result<Metadata> {
@@ -46,23 +46,17 @@ impl OpenTable<'_> {
         Ok(latest)
     }
 
-    async fn follow(&mut self, latest: Metadata, is_pinned: bool) -> Result<()> {
+    async fn follow(&mut self, latest: Metadata) -> Result<bool> {
         let position = |it: &Metadata| {
             (it.properties.get(&self.position_key).cloned(), Checkpoint::rollback(it, &self.position_key))
         };
         if !self.has_layout_of(&latest) || position(&latest) != position(&self.metadata) {
             return Err(changed());
         }
-        if latest.head_id() != self.metadata.head_id()
-            && !self.files.follow_appends(&self.storage, &latest, &self.names).await?
-        {
-            if is_pinned {
-                return Err(changed());
-            }
-            self.files = Files::load(&self.storage, &latest, &self.names).await?;
-        }
+        let has_only_appends = latest.head_id() == self.metadata.head_id()
+            || self.files.follow(&self.storage, (&self.metadata, &latest), &self.names).await?;
         self.metadata = latest;
-        Ok(())
+        Ok(has_only_appends)
     }
 
     fn has_layout_of(&self, other: &Metadata) -> bool {

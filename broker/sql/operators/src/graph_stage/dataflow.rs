@@ -89,7 +89,7 @@ impl StageConfig {
     /// What the operator of each node is built from.
     pub(super) fn setups(&self) -> impl Fn(NodeId) -> Setup + use<> {
         let (config, changing, deletion_columns) = (self.clone(), self.graph.changing(), self.graph.deletion_columns());
-        let keeps_rejected = self.graph.limits.writes_only_changes && self.graph.is_table_copy();
+        let failures = operators::FailureHandling::of(&self.graph);
         move |id| {
             let (graph, node) = (&config.graph, &config.graph.nodes[id]);
             Setup {
@@ -99,8 +99,9 @@ impl StageConfig {
                 deletion_columns: node
                     .inputs
                     .first()
-                    .filter(|_| !keeps_rejected)
+                    .filter(|_| !graph.limits.writes_only_changes)
                     .map_or_else(Vec::new, |&it| deletion_columns[it].clone()),
+                failures: failures[id].clone(),
                 time_column: node.inputs.first().and_then(|&input| super::scan_columns::time_column(graph, input)),
                 is_lowered: graph.is_lowered,
                 reconciles_tables: graph.reconciles_tables,

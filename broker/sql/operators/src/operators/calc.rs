@@ -6,6 +6,7 @@ use leat_rows::codec::{CorruptState, tag};
 use leat_rows::{Batch, Meta, Row};
 use leat_values::expr::SuppressedFailures;
 
+use super::failures::PlaceholderBuilder;
 use crate::eval::{ChunkResults, Projection, prepared_bytes};
 use crate::operator::{Context, Operator, Setup, Step, StepResult};
 use crate::side_outputs::Cause;
@@ -23,6 +24,7 @@ struct CalcOperator {
     failures: SuppressedFailures,
     /// If a rejected upsert deletes its key: the input columns that mark a deletion.
     deletion_columns: Vec<usize>,
+    placeholders: Option<PlaceholderBuilder>,
     stops_at_rejection: bool,
     /// The next input row. A projection can make rows much larger, so it yields too.
     next_row: usize,
@@ -38,6 +40,7 @@ pub(super) fn build(calc: &Calc, setup: &Setup) -> Box<dyn Operator> {
         projection_bytes: calc.filters.iter().chain(&calc.projection).map(prepared_bytes).sum(),
         failures: SuppressedFailures::default(),
         deletion_columns: if setup.reconciles_tables { setup.deletion_columns.clone() } else { Vec::new() },
+        placeholders: setup.failures.placeholder.as_ref().map(|it| it.builder(calc)),
         stops_at_rejection: setup.stops_at_rejection,
         next_row: 0,
         call_rows_max: usize::MAX,
@@ -120,6 +123,9 @@ impl Operator for CalcOperator {
                         break;
                     }
                     self.emit_deletion(row, meta, cx.out)?;
+                    if self.placeholders.as_mut().is_some_and(|it| it.push_fields(row, cx.out)) {
+                        cx.out.finish_row(*meta)?;
+                    }
                 }
             }
             index += 1;

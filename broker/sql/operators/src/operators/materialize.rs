@@ -8,6 +8,7 @@ use leat_rows::{Batch, Meta};
 use leat_state::{Entries, Store};
 
 use super::Built;
+use super::failures::Placeholder;
 use super::paging::{Budget, Input, RowLoop};
 use crate::operator::{Context, Operator, Setup, Step, StepResult, Table};
 use crate::stage::StageError;
@@ -42,6 +43,8 @@ struct Stacks {
     top: Vec<u8>,
     value: Vec<u8>,
     below: Entries,
+    placeholder: Option<Placeholder>,
+    decoded: Batch,
 }
 
 pub(super) fn build(key: &[usize], setup: &Setup) -> Built {
@@ -55,6 +58,8 @@ pub(super) fn build(key: &[usize], setup: &Setup) -> Built {
         top: Vec::new(),
         value: Vec::new(),
         below: Entries::default(),
+        placeholder: setup.failures.placeholder.clone(),
+        decoded: Batch::new(setup.inputs.first().map_or(0, Vec::len)),
     };
     let rows = RowLoop::default().prefetching(&stacks.columns, &[stacks.tops]);
     Ok(Box::new(MaterializeOperator { rows, stacks }))
@@ -67,7 +72,7 @@ impl Operator for MaterializeOperator {
             if input.meta.weight > 0 {
                 self.stacks.add(top, input, cx)?;
             } else {
-                self.stacks.retract(top.ok_or(UNKNOWN_ROW)?, input, cx)?;
+                self.stacks.retract(top, input, cx)?;
             }
             Ok(Step::Done)
         })
@@ -122,10 +127,24 @@ impl Stacks {
         self.put_top(slot, row, cx.state)
     }
 
-    fn retract(&mut self, top: Slot, input: Input<'_>, cx: &mut Context<'_>) -> Result<(), StageError> {
+    fn retract(&mut self, top: Option<Slot>, input: Input<'_>, cx: &mut Context<'_>) -> Result<(), StageError> {
         let (row, weight) = (input.row.bytes(), input.meta.weight.unsigned_abs());
-        let is_top = self.top == row;
-        let slot = if is_top { top } else { self.take_lower(row, cx.state)?.ok_or(UNKNOWN_ROW)? };
+        let lower = if top.is_some() && self.top != row { self.take_lower(row, cx.state)? } else { None };
+        let top = match top {
+            Some(top) if lower.is_some() || self.top == row => top,
+            // A migration has changed the placeholder, or the row no longer fails.
+            Some(top) if self.is_top_placeholder()? => {
+                cx.counts.kept[0] -= top.weight;
+                cx.counts.cancelled[0] += top.weight;
+                cx.out.push_encoded(&self.top)?;
+                cx.out.finish_row(Meta { weight: -1, ..*input.meta })?;
+                return self.pop(top, input.meta, cx);
+            }
+            // The row has failed in a generation without placeholders.
+            _ if self.placeholder.as_ref().is_some_and(|it| it.matches(input.row)) => return Ok(()),
+            _ => return Err(UNKNOWN_ROW.into()),
+        };
+        let (is_top, slot) = (lower.is_none(), lower.unwrap_or(top));
         let slot = Slot { weight: slot.weight.checked_sub(weight).ok_or(UNKNOWN_ROW)?, ..slot };
         cx.counts.kept[0] -= weight;
         cx.counts.cancelled[0] += weight;
@@ -138,6 +157,13 @@ impl Stacks {
             (false, 0) => Ok(()),
             (false, _) => self.put_lower(slot, row, cx.state),
         }
+    }
+
+    fn is_top_placeholder(&mut self) -> Result<bool, CorruptState> {
+        let Some(placeholder) = &self.placeholder else { return Ok(false) };
+        self.decoded.discard_row();
+        self.decoded.push_encoded(&self.top)?;
+        Ok(placeholder.matches(self.decoded.pending()))
     }
 
     /// Replaces the top by the row below it, if there is one.

@@ -6,9 +6,11 @@ use leat_rows::{Batch, Meta};
 use leat_state::Store;
 
 use super::Built;
+use super::failures::UpdateCheck;
 use super::paging::{Budget, RowLoop};
 use super::upsert_order::{Latest, UpsertOrder, Version, is_tie};
 use crate::operator::{Context, Operator, Setup, Step, StepResult, Table};
+use crate::side_outputs::Cause;
 use crate::stage::StageError;
 
 #[derive(Debug)]
@@ -20,6 +22,7 @@ struct NormalizeOperator {
     value: Vec<u8>,
     order: UpsertOrder,
     limits: Limits,
+    check: UpdateCheck,
 }
 
 pub(super) fn build(plan: &Normalize, setup: &Setup) -> Built {
@@ -33,6 +36,7 @@ pub(super) fn build(plan: &Normalize, setup: &Setup) -> Built {
         value: Vec::new(),
         order,
         limits: setup.limits,
+        check: UpdateCheck::new(&setup.failures),
     }))
 }
 
@@ -51,6 +55,14 @@ impl Operator for NormalizeOperator {
             let (current, upsert) =
                 (current.map(|version| (version, previous)), (version, is_added.then(|| row.bytes())));
             cx.counts.ties += u64::from(is_tie(current, upsert));
+            if has_previous
+                && is_added
+                && let Err(reason) = self.check.run(row)
+            {
+                cx.counts.rejected += 1;
+                cx.side.push(port, row, &meta, Cause::Rejected(reason));
+                return Ok(Step::Done);
+            }
             let is_ordered = self.order.applies(cx.inputs[0]);
             let latest = if is_ordered {
                 self.order.apply(cx.state, cx.inputs[0], &self.key, current, upsert)?

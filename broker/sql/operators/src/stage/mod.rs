@@ -14,6 +14,9 @@ pub use self::counts::{MergeCounts, SourceCounts};
 /// The name of the record header that marks a window's final result.
 pub const FINAL_HEADER: &str = "leat.final";
 
+/// Marks a tombstone that a connector applies only if its topic has a row with that key.
+pub const IF_WRITTEN_HEADER: &str = "leat.if.written";
+
 /// Where a record goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {

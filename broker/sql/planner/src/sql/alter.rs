@@ -54,7 +54,15 @@ pub fn add_columns(text: &str, columns: &[String], types: &Types) -> Result<Opti
     if !matches!(&parse_with(text, types)?[..], [Statement { kind: StatementKind::Define(_), .. }]) {
         return Ok(None);
     }
-    let mut statement = parse_with(&with_columns(text, &[], columns, &[])?, types)?.pop();
+    as_replacement(&with_columns(text, &[], columns, &[])?, types)
+}
+
+/// A stored declaration, as if it had `OR REPLACE`.
+///
+/// # Errors
+/// Fails if `text` does not parse.
+pub fn as_replacement(text: &str, types: &Types) -> Result<Option<Statement>, Error> {
+    let mut statement = parse_with(text, types)?.pop();
     if let Some(Statement { kind: StatementKind::Define(define), .. }) = &mut statement {
         (define.or_replace, define.if_not_exists) = (true, false);
     }

@@ -46,7 +46,7 @@ mod variables;
 pub(crate) mod walk;
 mod window;
 
-pub use alter::add_columns;
+pub use alter::{add_columns, as_replacement};
 pub use connector::ConnectorStatement;
 pub use create::COLUMNS_MAX;
 pub(crate) use create::connector_with_query;

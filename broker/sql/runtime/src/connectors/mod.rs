@@ -1,6 +1,7 @@
 //! What statements and the host of connectors share.
 //!
 //! ```text
+//! evolution    asks for a table to follow the columns of the other system
 //! inheritance  keeps a restored or copied cluster from acting as its original
 //! keys         generated keys, which brokers get from each other
 //! redaction    removes secrets from messages
@@ -8,6 +9,7 @@
 //! status       what tasks report
 //! ```
 
+pub mod evolution;
 mod inheritance;
 pub mod keys;
 mod redaction;
@@ -21,7 +23,9 @@ use leat_connector_api::descriptors::Descriptor;
 use leat_connector_api::{Column, Driver, Error, Result, Table};
 use leat_metadata::{Connector, ConnectorState, Image};
 use leat_node::peers::StagePartition;
+pub use leat_operators::stage::IF_WRITTEN_HEADER;
 use leat_protocol::Uuid;
+use leat_protocol::records::Header;
 use parking_lot::Mutex;
 
 pub use self::inheritance::{is_inherited, new_connector, pause_inherited, resume_records};
@@ -32,8 +36,12 @@ use crate::Pipelines;
 /// A source reports its progress like a pipeline with this one task, and with the number of its table's statement.
 pub const SOURCE_TASK: StagePartition = (0, 0);
 
+/// In the topic of a sink: the number of the pipeline for which a broker has written a record.
+pub const WRITER_HEADER: &str = "leat.writer";
+
 #[derive(Debug, Default)]
 pub struct Connectors {
+    pub evolutions: evolution::Evolutions,
     drivers: OnceLock<Vec<Arc<dyn Driver>>>,
     /// Held while a key is added to the data directory.
     key_file_lock: Arc<Mutex<()>>,
@@ -54,6 +62,16 @@ impl Connectors {
     pub fn driver(&self, kind: &str) -> Option<Arc<dyn Driver>> {
         self.drivers().iter().find(|driver| driver.descriptor().name == kind).cloned()
     }
+}
+
+/// The number in a header.
+pub fn header_number<T: std::str::FromStr>(headers: &[Header], name: &str) -> Option<T> {
+    str::from_utf8(headers.iter().rfind(|it| &*it.key == name)?.value.as_deref()?).ok()?.parse().ok()
+}
+
+/// The number of the pipeline that has written a record, or for which it was written.
+pub fn writer_of(producer_id: i64, headers: &[Header]) -> Option<u64> {
+    leat_metadata::pipeline_of_producer(producer_id).or_else(|| header_number(headers, WRITER_HEADER))
 }
 
 /// Whether a connector writes its table's topic.

@@ -9,6 +9,7 @@ use leat_metadata::{ErrorKind, Topic};
 use leat_node::clock::timestamp_ms;
 use leat_node::server::Server;
 use leat_planner::compile::NewRecord;
+use leat_protocol::records::Header;
 use leat_protocol::{Str, Uuid};
 use leat_storage::GroupId;
 
@@ -74,7 +75,7 @@ impl TopicWrites {
 
 impl WriteSet {
     /// Adds a record after the others of its partition. Its timestamp defaults to the current time.
-    pub fn push(&mut self, server: &Server, topic: &Topic, partition: i32, record: NewRecord) {
+    pub fn push(&mut self, server: &Server, topic: &Topic, partition: i32, record: NewRecord, headers: &[Header]) {
         let index = self.topics.iter().rposition(|it| it.id == topic.id).unwrap_or_else(|| {
             self.topics.push(TopicWrites {
                 id: topic.id,
@@ -97,7 +98,7 @@ impl WriteSet {
             timestamp: Some(record.timestamp.unwrap_or_else(timestamp_ms)),
             key: record.key.map(Into::into),
             value: record.value.map(Into::into),
-            headers: Vec::new(),
+            headers: headers.to_vec(),
         };
         let bytes = record.payload_len() + RECORD_OVERHEAD_BYTES;
         target.last_batch_bytes += bytes;

@@ -54,13 +54,16 @@ pub(crate) fn can_read((old, new): (&Definition, &Definition)) -> bool {
     layout(old) == layout(new) && (!is_positional || old.physical_columns() == new.physical_columns())
 }
 
-/// The record that gives a sink the second definition, if it adapts its target to the new columns.
+/// The record that gives a sink the second definition, if it adapts its target to the new columns, or only types change.
 pub(crate) fn follow(
     pipelines: &Pipelines,
     sink: &Statement,
     (old, new): (&Definition, &Definition),
 ) -> Option<StatementStored> {
-    if !new.connector_kind()?.evolves_target || super::table::incompatible_part(old, new, true).is_some() {
+    let has_same_names = old.columns.iter().map(|it| &it.name).eq(new.columns.iter().map(|it| &it.name));
+    if !(new.connector_kind()?.evolves_target || has_same_names)
+        || super::table::incompatible_part(old, new, true).is_some()
+    {
         return None;
     }
     let connector = Some(Box::new(Connector::clone(pipelines.server.image().connector(&sink.name)?)));

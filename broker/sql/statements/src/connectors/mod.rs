@@ -2,6 +2,7 @@
 
 mod connection;
 mod control;
+pub(crate) mod evolution;
 pub(crate) mod input;
 mod notices;
 mod options;

@@ -58,6 +58,9 @@ pub(crate) async fn create(
     let change = OptionChange::replacing(connector.options.clone(), &Vec::from_iter(define.driver_options()), &keys)?;
     connector.options = apply(pipelines, &connector, change).await?;
     let (table, warnings) = boxed(prepare(pipelines, &*driver, &connector, &declared)).await?;
+    if out.evolved.as_ref().is_some_and(|it| !super::evolution::is_current(&server.image(), it)) {
+        return Err(Failure::new(ErrorKind::Retriable, format!("{name} was changed meanwhile")).into());
+    }
     let (text, definition) = with_columns_of(&table, stored, &declared)?;
     let stored = StoredStatement { text: &text, ..stored.clone() };
     if replaces {
@@ -116,7 +119,7 @@ async fn replace(
 /// What prevents `new` from continuing with the topic of `old`.
 pub(super) fn incompatible_part(old: &Definition, new: &Definition, can_widen: bool) -> Option<String> {
     let [(old_columns, old_key), (columns, key)] = [old, new].map(Definition::physical_columns);
-    let follows = |old: &LogicalType, new: &LogicalType| old == new || (can_widen && is_wider(new, old));
+    let follows = |old: &LogicalType, new: &LogicalType| old == new || (can_widen && new.is_wider_than(old));
     // The text of a key must stay the same.
     let is_same_key = |(&old, &new): (&usize, &usize)| {
         let ((old_name, old), (name, new)) = (&old_columns[old], &columns[new]);
@@ -131,22 +134,6 @@ pub(super) fn incompatible_part(old: &Definition, new: &Definition, can_widen: b
     // A queue's messages are stored as they arrive, whatever the columns are.
     let retyped = columns.iter().find(|new| old_columns.iter().any(|old| old.0 == new.0 && !follows(&old.1, &new.1)));
     retyped.filter(|_| new.connector_role() != Some(Role::MessageSource)).map(|it| format!("type of '{}'", it.0))
-}
-
-/// Whether a type reads all JSON values of another, and more.
-fn is_wider(new: &LogicalType, old: &LogicalType) -> bool {
-    match (new, old) {
-        (LogicalType::Array(new), LogicalType::Array(old)) => is_wider(new, old),
-        (LogicalType::Map(key, new), LogicalType::Map(old_key, old)) => key == old_key && is_wider(new, old),
-        (LogicalType::Struct(new), LogicalType::Struct(old)) => old
-            .iter()
-            .all(|(name, old)| new.iter().any(|new| new.0 == *name && (new.1 == *old || is_wider(&new.1, old)))),
-        (LogicalType::Decimal(precision, scale), LogicalType::Decimal(old_precision, old_scale)) => {
-            scale >= old_scale && precision.saturating_sub(*scale) >= old_precision.saturating_sub(*old_scale)
-        }
-        (LogicalType::Double, LogicalType::Float) => true,
-        _ => new.integer_range().zip(old.integer_range()).is_some_and(|(new, old)| new.0 <= old.0 && new.1 >= old.1),
-    }
 }
 
 /// `ALTER TABLE ... SET`.

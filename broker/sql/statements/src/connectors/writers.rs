@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leat_admin::Caller;
-use leat_metadata::record::{OutputCleanup, PipelinePaused, StatementStored};
-use leat_metadata::{GENERATIONS_MAX, Image, Kind, SQL_REVISION_LEVEL, Statement, Topic};
+use leat_metadata::record::{OutputCleanup, StatementStored};
+use leat_metadata::{GENERATIONS_MAX, Image, SQL_REVISION_LEVEL, Statement, Topic};
 use leat_plan::graph::Graph;
 use leat_planner::notice::{Code, Notice};
 use leat_planner::optimize;
@@ -12,9 +12,9 @@ use leat_sql_runtime::boundary::{self, NoBoundary};
 use leat_sql_runtime::{CatalogEntry, Pipelines};
 
 use super::{conflict, has_own_topic};
-use crate::stored::{StoredStatement, commit_all, to_record};
-use crate::topic_rows::{self, Row};
-use crate::{Failure, cleanup, progress, read_your_writes, restart, topics};
+use crate::stored::{StoredStatement, to_record};
+use crate::topic_rows::{self, Deleter, Row};
+use crate::{Failure, cleanup, read_your_writes, restart, topics};
 
 /// How long `RESYNC` waits for the pipelines of a sink to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,8 +28,8 @@ pub(crate) async fn warnings(pipelines: &Pipelines, sink: &str) -> Result<Vec<No
     let Some(topic) = keyed_topic(pipelines, &image, sink) else { return Ok(Vec::new()) };
     let message = if image.pipeline_writing_to(topic.id).is_some() {
         format!(
-            "Another pipeline writes {sink}. If a key moves from one to the other, its row can be deleted: combine such \
-             queries with UNION ALL."
+            "Another pipeline writes {sink}. If a key moves from one to the other, its row can be deleted and inserted \
+             again: to avoid that, combine the queries with UNION ALL."
         )
     } else if has_old_rows(pipelines, &image, topic).await? {
         format!(
@@ -58,7 +58,7 @@ pub(super) async fn delete_old_rows(pipelines: &Pipelines, sink: &str) -> Option
 }
 
 async fn try_delete_old_rows(pipelines: &Pipelines, sink: &str) -> Result<bool, Failure> {
-    let (server, image) = (&pipelines.server, pipelines.server.image());
+    let image = pipelines.server.image();
     let (Some(topic), catalog) = (keyed_topic(pipelines, &image, sink), pipelines.catalog(&image)) else {
         return Ok(false);
     };
@@ -66,24 +66,15 @@ async fn try_delete_old_rows(pipelines: &Pipelines, sink: &str) -> Result<bool, 
     if writers.is_empty() || !has_old_rows(pipelines, &image, topic).await? {
         return Ok(false);
     }
+    if image.level() < SQL_REVISION_LEVEL {
+        return Err(conflict(format!("deleting them needs feature level {SQL_REVISION_LEVEL}")));
+    }
     for writer in catalog.with_upstream(writers.clone()) {
         catch_up(pipelines, writer, writers.iter().any(|it| it.statement.number == writer.statement.number)).await?;
     }
-    // Otherwise a deletion could follow a new row of its key.
-    let set_paused = |paused: bool| {
-        let reason =
-            format!("RESYNC deletes the old rows of {sink}; if that was interrupted, RESUME it and repeat the RESYNC");
-        let record = PipelinePaused { paused, reason: paused.then_some(reason), ..PipelinePaused::default() };
-        let record = |it: &&CatalogEntry| PipelinePaused { name: it.statement.name.clone(), ..record.clone() };
-        commit_all(server, writers.iter().map(|it| Kind::PipelinePaused(record(it)).into()).collect())
-    };
-    set_paused(true).await?;
-    for writer in &writers {
-        progress::wait_until_paused(pipelines, writer.statement.number).await;
-    }
     let select = |row: &Row, _| (!row.is_tombstone).then_some(row.timestamp);
-    let deletion = topic_rows::delete(pipelines, &mut None, topic, |writer| has_ended(&image, writer), select).await;
-    set_paused(false).await?;
+    let deletion =
+        topic_rows::delete(pipelines, &mut Deleter::EndedPipeline, topic, |it| has_ended(&image, it), select).await;
     Ok(deletion?.has_deleted)
 }
 

@@ -235,7 +235,7 @@ pub(super) fn starts_at_latest(pipelines: &Pipelines, name: &str) -> bool {
 /// Starts the thread that creates the pipelines of views for Kafka clients, finishes interrupted
 /// migrations, and imports older statements. It exits when the broker stops.
 pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (requests, mut stop) = (pipelines.server.view_requests.take_receiver(), pipelines.server.stopping.subscribe());
     std::thread::Builder::new().name("leat-views".into()).stack_size(PLANNER_STACK_BYTES).spawn(move || {
         let Some(requests) = requests else { return };
@@ -247,6 +247,7 @@ pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
                 () = unused_topics::delete_periodically(&pipelines) => {}
                 () = crate::resolutions::import(&pipelines) => {}
                 () = crate::connectors::writers::correct_older(&pipelines) => {}
+                () = crate::connectors::evolution::serve(&pipelines) => {}
                 () = recover(&pipelines) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }

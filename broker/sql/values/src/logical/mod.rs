@@ -3,6 +3,7 @@
 
 mod conform;
 mod text;
+mod widening;
 
 use serde::{Deserialize, Serialize};
 

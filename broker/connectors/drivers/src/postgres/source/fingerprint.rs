@@ -7,7 +7,7 @@ use leat_values::postgres::PgType;
 use md5::{Digest, Md5};
 
 use super::capture::{Capture, Verdict, attribute_numbers};
-use super::publication::Publication;
+use super::task::Task;
 use crate::postgres::client::{Client, Result};
 use crate::postgres::types::Attribute;
 
@@ -54,10 +54,14 @@ pub(super) struct Fingerprint {
     /// File nodes by OID.
     #[prost(btree_map = "uint32, uint32", tag = "7")]
     partitions: BTreeMap<u32, u32>,
+    /// The number and the declared type of each attribute, whether it is read or not. From feature level 6.
+    #[prost(fixed32, repeated, tag = "8")]
+    types: Vec<u32>,
 }
 
 impl Fingerprint {
-    pub(super) async fn read(sql: &mut Client, capture: &Capture, publication: &Publication) -> Result<Fingerprint> {
+    pub(super) async fn read(task: &mut Task<'_>, capture: &Capture) -> Result<Fingerprint> {
+        let Task { sql, publication, output, .. } = task;
         let (oid, numbers) = (capture.relation.oid.to_string(), attribute_numbers(capture.present()));
         let versions = sql.query(VERSIONS, &[&oid, &publication.name, &numbers]).await?.pop().unwrap_or_default();
         let mut enum_labels = Vec::new();
@@ -74,7 +78,12 @@ impl Fingerprint {
             publication_version: hash(versions.text(2)),
             enum_labels,
             partitions: capture.partitions.iter().map(|it| (it.oid, it.file_node)).collect(),
+            types: capture.relation.attributes.iter().filter(|_| output.has_level_6()).map(type_hash).collect(),
         })
+    }
+
+    pub(super) fn is_retyped(&self, attribute: &Attribute) -> bool {
+        !self.types.is_empty() && !self.types.contains(&type_hash(attribute))
     }
 
     /// `current` is that of `capture`. Returns why the table needs a new snapshot, if it does.
@@ -136,6 +145,10 @@ impl Fingerprint {
 
 fn column_hash(number: i16, type_oid: u32) -> u32 {
     hash(&format!("{number} {type_oid}"))
+}
+
+fn type_hash(attribute: &Attribute) -> u32 {
+    hash(&format!("{} {} {}", attribute.number, attribute.type_oid, attribute.type_modifier))
 }
 
 fn hash(text: &str) -> u32 {

@@ -7,6 +7,7 @@
 mod capture;
 mod decoder;
 mod event;
+mod evolution;
 mod fingerprint;
 mod json;
 mod pgoutput;
@@ -71,10 +72,11 @@ impl Driver for PostgresSource {
     }
 
     fn option_keys(&self) -> &'static [&'static str] {
-        // All but the first two are accepted for scripts that were written for Flink CDC.
+        // All but the first three are accepted for scripts that were written for Flink CDC.
         option_keys![
             "publication.name",
             "column.*",
+            "schema.change.behavior",
             "changelog-mode",
             "chunk-*",
             "connect.*",

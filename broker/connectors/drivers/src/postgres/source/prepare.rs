@@ -5,6 +5,7 @@ use leat_values::logical::LogicalType;
 use leat_values::postgres::PgType;
 
 use super::capture::{self, Capture};
+use super::evolution::Behavior;
 use super::publication::Publication;
 use super::slot::Server;
 use super::{connect, object_name};
@@ -28,6 +29,7 @@ pub(super) async fn prepare(cx: Context<'_>, table: &mut Table) -> Result<()> {
     TableName::of(table, &config)?;
     check_name(&publication.name)?;
     check_flink_options(cx, table)?;
+    Behavior::of(table)?;
     let mut sql = connect(cx, &config).await?;
     let server = check_server(cx, &mut sql, &config).await?;
     let relation = capture::describe(&mut sql, table).await?.map_err(Error::Fatal)?;

@@ -9,7 +9,7 @@ use super::position::Position;
 use super::publication::Publication;
 use super::slot::{Server, Slot, SlotStatus};
 use super::stream::{self, Stream};
-use super::{connect, renames, snapshot};
+use super::{connect, evolution, renames, snapshot};
 use crate::postgres::client::{self, Client, Config, Mode};
 
 /// How long all tables wait for the lock of one that is to be unpublished.
@@ -31,6 +31,8 @@ pub(super) enum Exit {
     Forget(usize, String),
     /// The slot cannot continue, so the table stops until `RESUME ... RESYNC`.
     Gap(usize, String),
+    /// A table is being replaced.
+    Evolve,
 }
 
 pub(super) type Result<T> = std::result::Result<T, Exit>;
@@ -213,9 +215,10 @@ impl<'a> Task<'a> {
             false => stop(reason),
         })?;
         renames::check_columns(self, index, &capture)?;
+        evolution::check(self, index, &capture)?;
         self.cx.reporter.set_warning(table.id, "narrow columns", capture.narrow_columns(table).as_deref());
         if let Some(entry) = self.position.index_of(table).filter(|_| self.position.has_snapshot(table)) {
-            let current = Fingerprint::read(&mut self.sql, &capture, &self.publication).await?;
+            let current = Fingerprint::read(self, &capture).await?;
             let stored = &mut self.position.tables[entry].fingerprint;
             if let Some(reason) = stored.check(&current, &capture, !table.primary_key.is_empty()).map_err(stop)? {
                 return Err(Exit::Resync(index, reason));
@@ -268,6 +271,7 @@ impl<'a> Task<'a> {
         loop {
             match stream::read_backlog(self, index, status.end_lsn).await {
                 Ok(()) => return Ok(()),
+                Err(Exit::Evolve) => return Err(api::Error::transient("a table gets other columns")),
                 Err(Exit::Forget(other, reason)) => self.skip_paused(other, &reason).await?,
                 Err(Exit::Error(error)) => match error.into() {
                     api::Error::Fatal(cause) => break self.warn_of_skipped_changes(index, &cause),
@@ -291,6 +295,7 @@ impl<'a> Task<'a> {
         let tables = self.tables;
         match exit {
             Exit::Error(error) => Err(error.into()),
+            Exit::Evolve => Ok(()),
             Exit::Gap(index, reason) => {
                 let remedy = format!("run RESUME {} RESYNC to take a new snapshot", tables[index].name);
                 self.output.fail(index, &format!("{reason}; changes can be missing, so {remedy}")).await

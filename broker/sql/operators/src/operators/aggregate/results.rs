@@ -10,6 +10,7 @@ use super::aggregator::Aggregator;
 use super::group::Group;
 use crate::eval::Condition;
 use crate::operator::{Context, Setup};
+use crate::operators::failures::UpdateCheck;
 use crate::side_outputs::{Cause, OUTPUT_PORT};
 use crate::stage::StageError;
 
@@ -49,6 +50,8 @@ pub(super) struct Results {
     having: Option<Condition>,
     /// There are no calls, so a group's row changes only when it becomes final.
     is_distinct: bool,
+    /// `None` if a result that fails retracts the previous one.
+    check: Option<UpdateCheck>,
     new_results: Vec<u8>,
     row: Batch,
 }
@@ -58,6 +61,7 @@ impl Results {
         Results {
             having: plan.having.as_ref().map(|having| Condition::new(having, setup.is_strict)),
             is_distinct: plan.calls.is_empty() && !setup.is_lowered,
+            check: setup.limits.writes_only_changes.then(|| UpdateCheck::new(&setup.failures)),
             new_results: Vec::new(),
             row: Batch::new(0),
         }
@@ -75,16 +79,27 @@ impl Results {
         self.new_results.clear();
         aggregator.put_results(cx.state, &mut group.aggregates, &mut self.new_results)?;
         let row = GroupRow { key, window, results: &self.new_results, is_final };
-        let mut passes = true;
-        if let Some(having) = &self.having {
+        let mut check = self.check.as_mut().filter(|_| group.is_emitted);
+        let mut outcome = Ok(true);
+        if self.having.is_some() || check.as_ref().is_some_and(|it| it.is_needed()) {
             self.row.discard_row();
             row.push_fields(&mut self.row)?;
-            passes = having.test(self.row.pending()).unwrap_or_else(|reason| {
+            outcome = self.having.as_ref().map_or(Ok(true), |having| having.test(self.row.pending()));
+            if let (Ok(true), Some(check)) = (&outcome, &mut check) {
+                outcome = check.run(self.row.pending()).map(|()| true);
+            }
+        }
+        let passes = match outcome {
+            Ok(passes) => passes,
+            Err(reason) => {
                 cx.counts.rejected += 1;
                 cx.side.push(OUTPUT_PORT, self.row.pending(), &Meta::new(1, group.time), Cause::Rejected(reason));
+                if check.is_some() {
+                    return Ok(());
+                }
                 false
-            });
-        }
+            }
+        };
         if self.is_distinct && !is_final && passes == group.is_emitted {
             return Ok(());
         }

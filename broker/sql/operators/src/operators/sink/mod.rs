@@ -23,10 +23,11 @@ use self::deletions::Deletions;
 use self::envelope::EnvelopeBuilder;
 use self::net_changes::NetChanges;
 use super::Built;
+use super::failures::Placeholder;
 use crate::operator::{Context, Flush, Operator, Setup, Step, StepResult};
 use crate::partition;
 use crate::side_outputs::Cause;
-use crate::stage::{Emission, FINAL_HEADER, StageError, Target, batch_bytes, header};
+use crate::stage::{Emission, FINAL_HEADER, IF_WRITTEN_HEADER, StageError, Target, batch_bytes, header};
 
 /// A call yields once it has emitted about this much.
 const CALL_BYTES_MAX: usize = 1 << 20;
@@ -73,6 +74,7 @@ struct RecordBuilder {
     is_placed: bool,
     /// The output is a table, in which a row that cannot be written deletes the previous one.
     deletes_unwritable: bool,
+    placeholder: Option<Placeholder>,
     bytes_max: usize,
 }
 
@@ -125,7 +127,10 @@ pub(super) fn build(sink: &Sink, setup: &Setup) -> Built {
         bytes_max: setup.limits.record_bytes.unwrap_or(usize::MAX),
         own_partition: setup.partition % setup.output_partitions.max(1),
         is_placed: setup.is_lowered && sink.output.placement != Placement::RecordKey,
-        deletes_unwritable: setup.reconciles_tables && (is_changing || !setup.deletion_columns.is_empty()),
+        deletes_unwritable: setup.reconciles_tables
+            && !setup.limits.writes_only_changes
+            && (is_changing || !setup.deletion_columns.is_empty()),
+        placeholder: setup.failures.placeholder.clone(),
     };
     let overflow = match setup.has_cuts {
         true => Overflow::Cut(NetChanges::new(setup.table(0), input.len(), key_columns.clone())),
@@ -293,12 +298,21 @@ impl RecordBuilder {
     #[inline]
     fn rejects(&self, row: Row<'_>, meta: &Meta) -> bool {
         let needs_timestamp = self.timestamp.is_some() && meta.record.is_some() && meta.weight > 0;
-        needs_timestamp && !self.is_deleted(row) && self.own_timestamp(row).is_none()
+        needs_timestamp && !self.is_deleted(row) && self.own_timestamp(row).is_none() && !self.is_placeholder(row)
+    }
+
+    fn is_placeholder(&self, row: Row<'_>) -> bool {
+        self.placeholder.as_ref().is_some_and(|it| it.matches(row))
     }
 
     #[inline]
     fn emit_change(&mut self, row: Row<'_>, meta: &Meta, cx: &mut Context<'_>) -> Result<(), CorruptState> {
-        if meta.weight < 0 {
+        if self.is_placeholder(row) {
+            // Only the connector knows whether the key had a row before it failed.
+            let tombstone = self.retraction(row, meta.time).ok().filter(|_| meta.weight < 0);
+            cx.emissions.extend(tombstone.map(|it| Emission { headers: vec![header(IF_WRITTEN_HEADER, 1)], ..it }));
+            Ok(())
+        } else if meta.weight < 0 {
             emit(self.retraction(row, meta.time), row, meta, cx)
         } else {
             self.emit_upsert(row, meta, cx)

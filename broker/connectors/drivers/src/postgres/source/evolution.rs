@@ -1,0 +1,62 @@
+//! Gives a table the wider types and the added columns of its counterpart in PostgreSQL.
+
+use leat_connector_api::{self as api, Error, Table};
+
+use super::capture::Capture;
+use super::task::{Exit, Result, Task};
+use crate::postgres::types::Attribute;
+
+/// The name is that of Flink CDC.
+const OPTION: &str = "schema.change.behavior";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Behavior {
+    Ignore,
+    Widen,
+    Evolve,
+}
+
+impl Behavior {
+    pub(super) fn of(table: &Table) -> api::Result<Behavior> {
+        match table.options.get(OPTION).map(str::to_ascii_lowercase).as_deref() {
+            Some("ignore") => Ok(Behavior::Ignore),
+            Some("widen") | None => Ok(Behavior::Widen),
+            Some("evolve") => Ok(Behavior::Evolve),
+            Some(_) => Err(Error::Fatal(format!("the option '{OPTION}' must be widen, evolve or ignore"))),
+        }
+    }
+}
+
+/// Ends the run if the table is about to be replaced.
+pub(super) fn check(task: &Task<'_>, index: usize, capture: &Capture) -> Result<()> {
+    let (table, behavior) = (&task.tables[index], Behavior::of(&task.tables[index])?);
+    if behavior == Behavior::Ignore || !task.output.has_level_6() {
+        return Ok(());
+    }
+    let fingerprint = task.position.index_of(table).map(|entry| &task.position.tables[entry].fingerprint);
+    let mut columns = table.columns.clone();
+    for (position, (column, attribute)) in columns.iter_mut().zip(&capture.attributes).enumerate() {
+        // A type that was declared narrower stays, until PostgreSQL's changes.
+        let changed = attribute.as_ref().filter(|it| fingerprint.is_some_and(|known| known.is_retyped(it)));
+        let Some(wider) = changed.map(Attribute::logical_type).filter(|it| it.is_wider_than(&column.data_type)) else {
+            continue;
+        };
+        if !table.primary_key.contains(&position) || wider.data_type().stored() == column.data_type.data_type().stored()
+        {
+            column.data_type = wider;
+        }
+    }
+    let is_taken = |name: &str| table.columns.iter().any(|it| it.name.eq_ignore_ascii_case(name));
+    let added = capture.relation.attributes.iter().filter(|it| {
+        let is_read = capture.present().any(|read| read.number == it.number);
+        behavior == Behavior::Evolve && !is_read && !it.is_generated && !is_taken(&it.name)
+    });
+    columns.extend(added.map(Attribute::column));
+    let refusal =
+        if columns == table.columns { None } else { Some(task.output.evolve(index, columns).ok_or(Exit::Evolve)?) };
+    let warning = refusal.map(|reason| format!("it cannot follow the columns in PostgreSQL: {reason}"));
+    if warning.is_some() || capture.narrow_columns(table).is_none() {
+        task.cx.reporter.set_warning(table.id, OPTION, warning.as_deref());
+    }
+    Ok(())
+}

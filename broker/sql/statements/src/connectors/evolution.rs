@@ -1,0 +1,131 @@
+//! Replaces a table whose task has found other columns, as its creator would with `CREATE OR REPLACE TABLE`.
+
+use leat_admin::authentication::Session;
+use leat_admin::{Caller, Meter};
+use leat_connector_api::Column;
+use leat_metadata::{Connector, ErrorKind, Image, Statement};
+use leat_planner::compile::Definition;
+use leat_planner::sql;
+use leat_sql_catalog::{CatalogError, types_of};
+use leat_sql_runtime::connectors::evolution::Evolution;
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, connectors};
+use leat_values::logical::LogicalType;
+use tokio::sync::mpsc;
+
+use super::conflict;
+use crate::{BUFFERED_EVENTS_MAX, EventSender, Failure, Script, ScriptError, boxed, execute_statements};
+
+type Columns = Vec<(String, LogicalType)>;
+
+/// Runs until the broker stops.
+pub(crate) async fn serve(pipelines: &Pipelines) {
+    loop {
+        let (connector, evolution) = pipelines.connectors.evolutions.next().await;
+        let (name, result) = (&connector.name, boxed(evolve(pipelines, &connector, evolution)).await);
+        match &result {
+            Ok(()) => tracing::info!(connector = %name, "a table has got new columns"),
+            Err(reason) => tracing::warn!(connector = %name, %reason, "could not give a table new columns"),
+        }
+        let is_final = result.as_ref().err().is_none_or(|it| it.kind() != ErrorKind::Retriable);
+        let outcome = is_final.then(|| result.map_err(|it| it.message.trim_end_matches('.').to_owned()));
+        pipelines.connectors.evolutions.finish(connector.id(), outcome);
+    }
+}
+
+pub(super) fn is_current(image: &Image, connector: &Connector) -> bool {
+    image.connector(&connector.name).is_some_and(|it| it.id == connector.id && it.version == connector.version)
+}
+
+async fn evolve(pipelines: &Pipelines, connector: &Connector, evolution: Evolution) -> Result<(), Failure> {
+    let image = pipelines.server.image();
+    if !is_current(&image, connector) {
+        return Err(Failure::new(ErrorKind::Retriable, "it was changed meanwhile"));
+    }
+    let catalog = pipelines.catalog(&image);
+    let entry = image.statement(&connector.name).and_then(|it| catalog.by_number(it.number));
+    let (entry, definition) = entry.and_then(|it| Some((it, it.definition()?))).ok_or(CatalogError::NoDefinition)?;
+    let Evolution::Columns(columns) = evolution else {
+        check_follows_schemas(&catalog, entry, definition)?;
+        return replace(pipelines, connector, &entry.statement, &entry.statement.text).await;
+    };
+    let columns = Vec::from_iter(columns.into_iter().map(|Column { name, data_type }| (name, data_type)));
+    let (old, key) = definition.physical_columns();
+    let text = sql::with_physical_columns(&entry.statement.text, &columns, &key)?;
+    // The sinks come first, since the source's snapshot fills their columns.
+    for (sink, text) in sink_statements(pipelines, &catalog, (&entry.statement, &text), (&old, &columns))? {
+        let Some(connector) = image.connector(&sink.name) else { continue };
+        if let Err(reason) = boxed(replace(pipelines, connector, &sink, &text)).await {
+            tracing::warn!(connector = %sink.name, %reason, "could not give a sink the new columns of a source");
+        }
+    }
+    replace(pipelines, connector, &entry.statement, &text).await
+}
+
+fn check_follows_schemas(catalog: &Catalog, sink: &CatalogEntry, definition: &Definition) -> Result<(), Failure> {
+    let (is_sink, topic) = (
+        |it: &&CatalogEntry| it.statement.number == sink.statement.number,
+        definition.sink_input().map(|it| &it.source.topic),
+    );
+    let mut inputs = catalog.all_including_hidden().filter(|it| it.is_inferred());
+    let (is_inferred, is_automatic) = (
+        inputs.any(|it| {
+            catalog.dependents(&it.statement).iter().any(is_sink) && it.definition().map(|it| &it.topic) == topic
+        }),
+        definition.connector_kind().is_some_and(|it| it.evolves_target),
+    );
+    Err(conflict(format!(
+        "to write them, {}",
+        match (is_inferred, is_automatic) {
+            (true, true) => return Ok(()),
+            (true, false) => "repeat the sink's statement with OR REPLACE",
+            (false, true) => "add them to the input",
+            (false, false) => "add them to the input, and repeat the sink's statement with OR REPLACE",
+        }
+    )))
+}
+
+/// The new texts of the sinks that pipelines write from a source. A column with the name and type of a widened one is
+/// widened too. The added columns go to a sink whose `INSERT INTO` would no longer compile without them.
+fn sink_statements(
+    pipelines: &Pipelines,
+    catalog: &Catalog,
+    (source, text): (&Statement, &str),
+    (old, new): (&Columns, &Columns),
+) -> Result<Vec<(Statement, String)>, Failure> {
+    let (image, mut statements) = (pipelines.server.image(), Vec::new());
+    let after = catalog.before_change(source).with_change(&Statement { text: text.to_owned(), ..source.clone() });
+    let readers = catalog.dependents(source);
+    for sink in image.live_connectors().filter(|it| !connectors::is_inherited(&pipelines.server, it)) {
+        let writers = catalog.writers(sink.topic_id()).map(|it| it.statement.number);
+        let writers = Vec::from_iter(writers.filter(|number| readers.iter().any(|it| it.statement.number == *number)));
+        let entry = image.statement(&sink.name).and_then(|it| catalog.by_number(it.number));
+        let entry = entry.filter(|_| !writers.is_empty() && super::has_own_topic(&image, sink));
+        let Some((entry, definition)) = entry.and_then(|it| Some((it, it.definition()?))) else { continue };
+        let (before, key) = definition.physical_columns();
+        let widened =
+            |column| old.iter().zip(new).find(|(old, _)| *old == column).map_or(column, |(_, new)| new).clone();
+        let mut columns = Vec::from_iter(before.iter().map(widened));
+        if writers.iter().any(|&it| after.by_number(it).is_some_and(|it| it.recompiled_plan().is_err())) {
+            let is_missing = |added: &&(String, _)| before.iter().all(|it| !it.0.eq_ignore_ascii_case(&added.0));
+            columns.extend(new.iter().skip(old.len()).filter(is_missing).cloned());
+        }
+        if columns != before {
+            let text = sql::with_physical_columns(&entry.statement.text, &columns, &key)?;
+            statements.push((Statement::clone(&entry.statement), text));
+        }
+    }
+    Ok(statements)
+}
+
+async fn replace(pipelines: &Pipelines, connector: &Connector, old: &Statement, text: &str) -> Result<(), Failure> {
+    let statement = sql::as_replacement(text, &types_of(&old.settings))?.ok_or(CatalogError::NoDefinition)?;
+    let creator = old.creator.as_ref().map_or_else(Caller::internal, |it| Caller::new(&it.principal, it.host));
+    let (sender, mut events) = mpsc::channel(BUFFERED_EVENTS_MAX);
+    let mut out = EventSender::new(sender, Meter::new(pipelines.server.clone(), creator.clone()));
+    out.evolved = Some(connector.clone());
+    let (session, script) =
+        (Session::of_gateway(creator), Script { settings: old.settings.clone(), ..Script::default() });
+    let discard = async { while events.recv().await.is_some() {} };
+    let execution = async move { execute_statements(pipelines, &session, &script, &[statement], None, &out).await };
+    tokio::join!(boxed(execution), discard).0.map_err(ScriptError::into_failure)
+}

@@ -1,0 +1,25 @@
+//! Which changes of a type lose no value.
+
+use super::LogicalType;
+
+impl LogicalType {
+    /// Whether it reads all JSON values of another type, and more.
+    pub fn is_wider_than(&self, old: &LogicalType) -> bool {
+        match (self, old) {
+            _ if self == old => false,
+            (LogicalType::Array(new), LogicalType::Array(old)) => new.is_wider_than(old),
+            (LogicalType::Map(key, new), LogicalType::Map(old_key, old)) => key == old_key && new.is_wider_than(old),
+            (LogicalType::Struct(new), LogicalType::Struct(old)) => old
+                .iter()
+                .all(|(name, old)| new.iter().any(|new| new.0 == *name && (new.1 == *old || new.1.is_wider_than(old)))),
+            (LogicalType::Decimal(precision, scale), LogicalType::Decimal(old_precision, old_scale)) => {
+                scale >= old_scale && precision.saturating_sub(*scale) >= old_precision.saturating_sub(*old_scale)
+            }
+            (LogicalType::Double, LogicalType::Float) => true,
+            _ => {
+                let ranges = self.integer_range().zip(old.integer_range());
+                ranges.is_some_and(|(new, old)| new.0 <= old.0 && new.1 >= old.1)
+            }
+        }
+    }
+}
