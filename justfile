@@ -1,4 +1,4 @@
-# The project's task runner. `just` lists the recipes; docs/testing.md explains the suites.
+# The project's task runner. `just` lists the recipes; docs/internals/testing.md explains the suites.
 
 set positional-arguments
 
@@ -148,7 +148,7 @@ differential SEQUENCES="2000" *ARGS: _checked
     cargo build -p leat -p leat-differential
     {{ test_tools }} differential --driver {{ quote(target / "debug/leat-differential") }} --sequences {{ SEQUENCES }} {{ ARGS }}
 
-# Run the code of docs/python.md
+# Run the code of docs/guides/python.md
 [group('compatibility')]
 python-page: _checked
     {{ test_tools }} python-page

@@ -1,4 +1,4 @@
-# Three brokers on one machine; see docs/deployment.md. From the root of the repository:
+# Three brokers on one machine; see docs/guides/deployment.md. From the root of the repository:
 #
 #   echo "LEAT_PEER_SECRET=$(openssl rand -hex 16)" > packaging/.env
 #   docker compose -f packaging/compose.yaml up --build --wait

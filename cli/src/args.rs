@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn commands_of_the_readme_and_the_tour_parse() {
-        let lines = include_str!("../../docs/tour.md").lines().filter(|line| line.starts_with("$ "));
+        let lines = include_str!("../../docs/start/tour.md").lines().filter(|line| line.starts_with("$ "));
         assert!(lines.map(parse_commands).sum::<usize>() > 10, "the tour has no commands");
         let quoted = include_str!("../../README.md").split('`').skip(1).step_by(2).flat_map(str::lines);
         let quoted = quoted.filter(|code| code.starts_with("leat ") && !code.contains("COMMAND"));

@@ -1,4 +1,4 @@
-// Regenerates docs/console.png, the README's screenshot: a live chart of a query on `leat demo --live`.
+// Regenerates docs/guides/console.png, the README's screenshot: a live chart of a query on `leat demo --live`.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { closeBrowser, Pages } from "./harness/browser.js";
 import { BINARY, ENVIRONMENT } from "./harness/cluster.js";
 
-const OUTPUT = fileURLToPath(new URL("../../docs/console.png", import.meta.url));
+const OUTPUT = fileURLToPath(new URL("../../docs/guides/console.png", import.meta.url));
 /** Long enough for the windows to fill the chart. */
 const DURATION_MS = 60_000;
 const SQL = `SELECT window_start, window_end, category, SUM(amount) AS revenue

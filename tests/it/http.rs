@@ -224,14 +224,14 @@ fn documented_metrics_match_the_exported_ones() {
     fill(&mut tiered.topic("tiered", &[]), 1);
     let text = [text, scrape_node(1), scrape_node(2), tls_metrics, tiered.get("/metrics")].concat();
     let exported: BTreeSet<&str> = text.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
-    for document in ["grafana.json", "metrics.md", "production.md"] {
+    for document in ["guides/grafana.json", "reference/metrics.md", "guides/production.md"] {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(document);
         let document_text = std::fs::read_to_string(path).expect("a document");
         let documented = metrics_in(&document_text);
         assert!(documented.len() > 10, "{document} names {documented:?}");
         let missing: Vec<_> = documented.iter().filter(|name| !is_exported(&exported, name)).collect();
         assert!(missing.is_empty(), "{document} names metrics that do not exist: {missing:?}");
-        if document == "metrics.md" {
+        if document == "reference/metrics.md" {
             let families = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
             let undocumented: Vec<_> = families.filter(|name| !documented.contains(name)).collect();
             assert!(undocumented.is_empty(), "{document} does not document {undocumented:?}");

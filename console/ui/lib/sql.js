@@ -1,4 +1,4 @@
-// Runs SQL with POST /v1/sql. docs/http.md describes the events.
+// Runs SQL with POST /v1/sql. docs/reference/http.md describes the events.
 
 import { ApiError, api } from "./api.js";
 

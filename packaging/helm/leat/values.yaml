@@ -1,4 +1,4 @@
-# docs/deployment.md explains installation, updates and scaling.
+# docs/guides/deployment.md explains installation, updates and scaling.
 
 image:
   # Required. Build packaging/Dockerfile, and push it to a registry that your nodes can reach.
@@ -29,7 +29,7 @@ listener:
 fullnameOverride: ""
 clusterDomain: cluster.local
 
-# Broker keys from docs/configuration.md, such as `num.partitions: 6`. A change restarts the brokers
+# Broker keys from docs/reference/configuration.md, such as `num.partitions: 6`. A change restarts the brokers
 # one at a time. `default.replication.factor` defaults to 3, or to `replicas` if that is lower.
 # Pass passwords through `extraEnv` instead, because these values are stored in a ConfigMap.
 config: {}

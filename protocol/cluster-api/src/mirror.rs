@@ -1,4 +1,4 @@
-//! Mirrors, which copy topics, group offsets and schemas from another cluster (docs/migration.md).
+//! Mirrors, which copy topics, group offsets and schemas from another cluster (docs/guides/migration.md).
 
 use std::collections::BTreeMap;
 use std::fmt;

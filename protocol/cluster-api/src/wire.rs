@@ -1,4 +1,4 @@
-//! Cluster operations on a Kafka connection (docs/protocol.md). The body of a request and of a
+//! Cluster operations on a Kafka connection (docs/reference/protocol.md). The body of a request and of a
 //! response is one JSON document.
 
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Checks that docs/protocol.md matches the tables. Regenerate it with `LEAT_WRITE_DOCS=1 cargo
+//! Checks that docs/reference/protocol.md matches the tables. Regenerate it with `LEAT_WRITE_DOCS=1 cargo
 //! test -p leat-protocol --test messages document`.
 
 use std::collections::BTreeSet;
@@ -71,7 +71,7 @@ so that their clients retry.
 const CLUSTER_OPERATIONS: &str = "
 ## Cluster operations
 
-Leat has one API of its own, for [health, status and changes of a cluster](cluster.md): key 32000, version 0, with the headers
+Leat has one API of its own, for [health, status and changes of a cluster](../guides/cluster.md): key 32000, version 0, with the headers
 of a version that is not flexible. The body of a request (at most 8 MiB) and of a response is one JSON document, defined in
 `protocol/cluster-api`. ApiVersions lists the key only for clients whose software name is `leat`. Metrics and quotas count its
 requests as DescribeCluster.
@@ -86,16 +86,16 @@ one of these. They go from member to member; the coordinator does not look insid
 
 #[test]
 fn document_matches_the_tables() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/protocol.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/protocol.md");
     let generated = document();
     if std::env::var_os("LEAT_WRITE_DOCS").is_some() {
-        std::fs::write(&path, &generated).expect("docs/protocol.md can be written");
+        std::fs::write(&path, &generated).expect("docs/reference/protocol.md can be written");
     }
-    let existing = std::fs::read_to_string(&path).expect("docs/protocol.md can be read");
+    let existing = std::fs::read_to_string(&path).expect("docs/reference/protocol.md can be read");
     let differs = generated.lines().zip(existing.lines()).position(|(generated, existing)| generated != existing);
     assert!(
         generated == existing,
-        "docs/protocol.md is out of date from line {:?} on; its first lines explain how to regenerate it",
+        "docs/reference/protocol.md is out of date from line {:?} on; its first lines explain how to regenerate it",
         differs
     );
 }

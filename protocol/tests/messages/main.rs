@@ -12,7 +12,7 @@
 //! frames     tests: headers and whole frames
 //! consumer_protocol  tests: subscriptions and assignments
 //! corpus     generates the fuzz corpus
-//! document   test: docs/protocol.md matches the tables
+//! document   test: docs/reference/protocol.md matches the tables
 //! ```
 
 mod codecs;

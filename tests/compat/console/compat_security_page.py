@@ -1,4 +1,4 @@
-"""Follows the quick start of docs/security.md up to its command for Kafka's console consumer, on a
+"""Follows the quick start of docs/guides/security.md up to its command for Kafka's console consumer, on a
 broker of its own. CLASSPATH must contain Kafka's tools, and LEAT is the path of the binary."""
 
 import os
@@ -11,7 +11,7 @@ from leat_tools.ports import free_address
 from leat_tools.wait import wait_until
 from stage import WAIT, Stage
 
-PAGE = Path(__file__).resolve().parents[3] / "docs/security.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/guides/security.md"
 # The main class that the script runs.
 CONSOLE_CONSUMER = "java org.apache.kafka.tools.consumer.ConsoleConsumer"
 

@@ -23,7 +23,7 @@ pub(crate) trait Model: Sized {
     /// only the arbitrary parts normalized. Error codes are observations, not errors.
     fn apply(&mut self, session: &mut Session, step: &Self::Step) -> Result<String>;
 
-    /// Whether Leat differs on purpose at the last of `steps`. docs/clients.md lists each reason.
+    /// Whether Leat differs on purpose at the last of `steps`. docs/reference/clients.md lists each reason.
     fn intended(_setup: &Self::Setup, _steps: &[Self::Step], _leat: &str, _kafka: &str) -> Option<Intended> {
         None
     }

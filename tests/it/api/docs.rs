@@ -1,11 +1,11 @@
-//! The shell examples of docs/http.md, in order, on one broker.
+//! The shell examples of docs/reference/http.md, in order, on one broker.
 
 use std::process::Command;
 
 use crate::harness::skip_unless_leat;
 use crate::http::start_with_http;
 
-const PAGE: &str = include_str!("../../../docs/http.md");
+const PAGE: &str = include_str!("../../../docs/reference/http.md");
 
 /// Makes a status of 400 or more fail the example, and keeps curl from any configured proxy.
 const PRELUDE: &str = r#"curl() { command curl -q --noproxy '*' --fail-with-body --max-time 60 "$@"; }"#;

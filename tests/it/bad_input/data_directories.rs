@@ -33,7 +33,7 @@ fn a_directory_of_a_newer_format() {
     let directory = used_directory();
     let meta = directory.path().join("meta");
     let mut bytes = fs::read(&meta).unwrap();
-    // The file starts with "LEAT", the file kind and the format version (see docs/disk.md).
+    // The file starts with "LEAT", the file kind and the format version (see docs/internals/disk.md).
     bytes[8..10].copy_from_slice(&99u16.to_be_bytes());
     fs::write(&meta, bytes).unwrap();
     let message = start_error(directory.path(), &[]);

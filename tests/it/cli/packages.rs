@@ -40,7 +40,7 @@ fn the_service_starts_a_broker_with_a_valid_configuration() {
 
 #[test]
 fn the_production_settings_cannot_be_copied_without_choosing_a_secret() {
-    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/production.md")).unwrap();
+    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/production.md")).unwrap();
     expect_valid_only_with_own_secret(page.split("```").find_map(|block| block.strip_prefix("toml\n")).unwrap());
 }
 

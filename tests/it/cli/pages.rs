@@ -1,13 +1,15 @@
-//! Runs the commands of the README, the tour, the security page and the examples in order, and
-//! checks that each prints the output shown.
+//! Runs the commands of the README and of pages of the manual in order, and checks that each prints the
+//! output shown. On some pages, it also runs each `sql` block, whose output is a `text` block right after it.
 //!
 //! Retention runs continuously, so output that would be valid only for a few minutes fails here
 //! too. `LEAT_WRITE_DOCS=1` writes the actual outputs into the pages.
 
 use std::fs;
+use std::iter::Peekable;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::str::Lines;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -26,6 +28,7 @@ struct DocSession {
     directory: TempDir,
     /// The actual ports that replace [`DOCUMENTED_PORTS`].
     ports: Vec<u16>,
+    runs_sql: bool,
 }
 
 fn root() -> PathBuf {
@@ -79,7 +82,13 @@ impl DocSession {
         for shown in ["cli", "docs"] {
             symlink(root().join(shown), directory.path().join(shown)).unwrap();
         }
-        DocSession { brokers: Vec::new(), directory, ports: allocate_ports() }
+        DocSession { brokers: Vec::new(), directory, ports: allocate_ports(), runs_sql: false }
+    }
+
+    fn with_sql() -> DocSession {
+        let mut session = DocSession::new();
+        session.runs_sql = true;
+        session
     }
 
     /// A shell that inherits the variables exported by earlier ones.
@@ -137,6 +146,7 @@ impl DocSession {
         while let Some(line) = lines.next() {
             read += &format!("{line}\n");
             match (block, line.strip_prefix("```")) {
+                ("", Some("sql")) if self.runs_sql && file.is_none() => read += &self.read_sql(&mut lines, working_dir),
                 ("", Some(kind)) => block = kind,
                 (_, Some(_)) => (block, file) = ("", None),
                 ("", None) if line.starts_with("Save ") => file = line.split('`').nth(1),
@@ -162,13 +172,34 @@ impl DocSession {
         read
     }
 
+    /// Runs the rest of an `sql` block, and returns it with its actual output if the page shows one.
+    fn read_sql(&mut self, lines: &mut Peekable<Lines<'_>>, working_dir: &str) -> String {
+        let rest_of_block = |lines: &mut Peekable<Lines<'_>>| -> String {
+            lines.take_while(|line| *line != "```").flat_map(|line| [line, "\n"]).collect()
+        };
+        let (script, path) = (rest_of_block(lines), self.directory.path().join("block.sql"));
+        fs::write(&path, &script).unwrap();
+        println!("{script}");
+        let actual = self.run(working_dir, &format!("timeout 120 leat sql --file {}", path.display()));
+        if !lines.clone().take(2).eq(["", "```text"]) {
+            return format!("{script}```\n");
+        }
+        lines.nth(1);
+        let shown = rest_of_block(lines);
+        let is_same = shown.lines().map(str::trim_end).eq(actual.lines().map(str::trim_end));
+        format!("{script}```\n\n```text\n{}```\n", if is_same { shown } else { actual })
+    }
+
     #[track_caller]
     fn check(&mut self, path: &str, working_dir: &str, runs_scripts: bool) {
         let path = root().join(path);
         let page = fs::read_to_string(&path).unwrap();
         let read = self.read(&page, working_dir, runs_scripts);
         if std::env::var_os("LEAT_WRITE_DOCS").is_some() {
-            return fs::write(path, read).unwrap();
+            if page != read {
+                fs::write(path, read).unwrap();
+            }
+            return;
         }
         let differs = page.lines().zip(read.lines()).find(|(shown, actual)| shown != actual);
         assert!(page == read, "{}: the page shows, and a reader gets:\n{differs:#?}\n{read}", path.display());
@@ -186,24 +217,41 @@ impl Drop for DocSession {
 #[test]
 #[ignore = "needs curl, grep, jq and kcat"]
 fn the_tour_matches_actual_output() {
-    DocSession::new().check("docs/tour.md", "", false);
+    DocSession::new().check("docs/start/tour.md", "", false);
 }
 
 #[test]
 fn the_security_page_matches_actual_output() {
-    DocSession::new().check("docs/security.md", "", false);
+    DocSession::new().check("docs/guides/security.md", "", false);
 }
 
 #[test]
-fn the_patterns_page_matches_actual_output() {
-    let mut session = DocSession::new();
-    session.run("", "leat broker --data-dir data");
-    session.check("docs/sql/patterns.md", "", false);
+#[ignore = "needs psql"]
+fn the_tutorial_matches_actual_output() {
+    DocSession::with_sql().check("docs/start/tutorial.md", "", false);
+}
+
+/// Each page that links to the sample data gets a broker with it. `LEAT_TEST_PAGE` selects pages by a part of their path.
+#[test]
+fn the_sql_pages_match_actual_output() {
+    const SAMPLE_DATA: &str = "docs/reference/sql/sample-data.md";
+    let (root, selected) = (root(), std::env::var("LEAT_TEST_PAGE").unwrap_or_default());
+    let mut pages = crate::documents::pages_in(&root.join("docs/reference/sql"));
+    pages.retain(|path| {
+        path.to_string_lossy().contains(&selected) && fs::read_to_string(path).unwrap().contains("](sample-data.md")
+    });
+    assert!(pages.len() > 5 || !selected.is_empty(), "{pages:?}");
+    for path in pages {
+        let mut session = DocSession::with_sql();
+        session.run("", "leat broker --data-dir data");
+        session.check(SAMPLE_DATA, "", false);
+        session.check(path.strip_prefix(&root).unwrap().to_str().unwrap(), "", false);
+    }
 }
 
 #[test]
 fn the_readme_matches_actual_output() {
-    DocSession::new().check("README.md", "", false);
+    DocSession::with_sql().check("README.md", "", false);
 }
 
 /// A reader tries all examples on one broker, so their names must not collide.
@@ -211,11 +259,11 @@ fn the_readme_matches_actual_output() {
 fn the_examples_match_actual_output() {
     let mut session = DocSession::new();
     session.run("", "leat broker --data-dir data");
-    let entries = fs::read_dir(root().join("docs/examples")).unwrap().map(|entry| entry.unwrap().path());
+    let entries = fs::read_dir(root().join("docs/guides/examples")).unwrap().map(|entry| entry.unwrap().path());
     let mut directories: Vec<PathBuf> = entries.filter(|path| path.is_dir()).collect();
     directories.sort();
     for directory in directories {
-        let working_dir = format!("docs/examples/{}", directory.file_name().unwrap().to_str().unwrap());
+        let working_dir = format!("docs/guides/examples/{}", directory.file_name().unwrap().to_str().unwrap());
         session.check(&format!("{working_dir}/README.md"), &working_dir, true);
     }
 }

@@ -14,7 +14,7 @@ use crate::connectors::Receiver;
 use crate::harness::skip_unless_leat;
 
 fn directory() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/examples")
 }
 
 fn read_file(path: &Path) -> String {

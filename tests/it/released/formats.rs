@@ -1,5 +1,5 @@
 //! Detects the formats that a data directory uses, to determine which releases can read it.
-//! docs/disk.md describes each.
+//! docs/internals/disk.md describes each.
 //!
 //! The files are parsed without the broker's code, which would change along with each format.
 
@@ -94,7 +94,7 @@ fn add_small_file_formats(name: &str, bytes: &[u8], used: &mut BTreeSet<String>)
     used.insert(format!("file {name} {}", u16_at(bytes, 8)));
     if name == "checkpoint" {
         // The state follows six numbers and a length-prefixed membership, and has a length prefix
-        // itself; see docs/disk.md.
+        // itself; see docs/internals/disk.md.
         let membership_len = u32::from_be_bytes(bytes[68..72].try_into().expect("four bytes")) as usize;
         match &bytes[72 + membership_len + 4..] {
             image if image.starts_with(b"LEATIMAG") => used.insert(format!("metadata image {}", u16_at(image, 8))),

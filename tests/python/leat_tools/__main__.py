@@ -32,7 +32,7 @@ SUBCOMMANDS = {
     "iceberg": ("iceberg.launcher", "test the Iceberg sink with pyiceberg, DuckDB, Spark, MinIO and a REST catalog"),
     "engines": ("engines.runner", "compare SQL results with those of Flink SQL and Kafka Streams"),
     "expressions": ("engines.expressions", "evaluate the SQL expression cases with Flink SQL"),
-    "python-page": ("python_page", "run the code of docs/python.md"),
+    "python-page": ("python_page", "run the code of docs/guides/python.md"),
     "openapi": ("openapi.runner", "test the HTTP API against its OpenAPI document with schemathesis"),
     "console": ("console", "lint the web console, and test it in headless Chromium"),
     "deployment": ("deployment.launcher", "validate the Helm chart and the Compose file, and run them in namespaces"),

@@ -1,4 +1,4 @@
-"""Runs the code of docs/python.md against a broker, and compares its output with the page's."""
+"""Runs the code of docs/guides/python.md against a broker, and compares its output with the page's."""
 
 import argparse
 import difflib
@@ -12,7 +12,7 @@ from .leat import Leat
 from .ports import free_address
 from .workspace import ROOT
 
-PAGE = ROOT / "docs/python.md"
+PAGE = ROOT / "docs/guides/python.md"
 REQUIREMENTS = ROOT / "tests/python/python-page-requirements.txt"
 TIMEOUT_S = 120
 

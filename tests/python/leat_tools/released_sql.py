@@ -16,10 +16,10 @@ SQL = re.compile(
 )
 
 # The blocks of these pages are independent. Any other page is one script.
-REFERENCE_PAGES = ("docs/sql", "docs/time.md")
+REFERENCE_PAGES = ("docs/sql", "docs/time.md", "docs/reference/sql", "docs/compatibility/rules.md")
 
 # The statements of these pages connect to other systems. The archives of a release test its connectors.
-CONNECTOR_PAGES = "docs/connectors/"
+CONNECTOR_PAGES = ("docs/connectors/", "docs/guides/connectors/")
 
 # The reference declares these sources once, for all its blocks.
 SHARED_SOURCES = ("page_views", "orders")

@@ -1,6 +1,6 @@
 //! Deterministic simulations, each generated from one seed: networks drop, duplicate and reorder
 //! messages, disks lose unsynced data, and clocks drift. The same seed gives the same trace.
-//! docs/testing.md explains how to run them and read their output.
+//! docs/internals/testing.md explains how to run them and read their output.
 //!
 //! ```text
 //!   cluster   nodes with several groups: metadata, partitions, a coordinator; trims, compaction, snapshots, node loss

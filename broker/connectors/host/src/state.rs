@@ -16,7 +16,7 @@ use crate::task::{BACKOFF_MAX, BACKOFF_MIN, Task};
 /// The search for a task's last record starts this far before the end of the partition.
 const SEARCH_OFFSETS_MIN: i64 = 1024;
 
-/// A value of the state topic (docs/disk.md, "Positions of connectors").
+/// A value of the state topic (docs/internals/disk.md, "Positions of connectors").
 #[derive(Clone, PartialEq, Message)]
 struct State {
     /// Random. It reveals whether a commit without a response has taken effect.

@@ -630,10 +630,10 @@ broker_keys! {
          it forever. Only time during which the broker runs with intact metadata counts.",
         "A week to notice that something is missing. `leat strays` lists, restores and removes such partitions.";
     leat_broker_tags: Vec<String> = "leat.broker.tags", Kind::Choices(&[SQL_TAG]), None, Some(""), Dynamic,
-        "With `sql`, this broker is one of those that hold the [state of pipelines](pipelines.md#restrict-sql).",
+        "With `sql`, this broker is one of those that hold the [state of pipelines](../guides/pipelines.md#restrict-sql).",
         "Without tagged brokers, all brokers hold state.";
     leat_iceberg_url: Option<String> = "leat.iceberg.url", Kind::Text, None, None, Start,
-        "Where [Iceberg sinks](connectors/iceberg.md) without a catalog keep their tables: a bucket or an existing \
+        "Where [Iceberg sinks](../guides/connectors/iceberg.md) without a catalog keep their tables: a bucket or an existing \
          directory, written like `leat.remote.url` and apart from it. All brokers must reach the same store.",
         "Not set: Iceberg sinks need a REST catalog.";
     leat_iceberg_endpoint: Option<String> = "leat.iceberg.endpoint", Kind::Text, None, None, Start,
@@ -646,7 +646,7 @@ broker_keys! {
         "Like `leat.remote.options`, for `leat.iceberg.url`.",
         "Not set: credentials come from the provider's environment variables, or else from the machine's or the pod's identity.";
     leat_connector_allowed_hosts: AllowedHosts = "leat.connector.allowed.hosts", Kind::List, None, Some(""), Start,
-        "The hosts to which [connectors](connectors/README.md) may connect: NAME, `*.DOMAIN`, an IP address, a CIDR \
+        "The hosts to which [connectors](../guides/connectors/README.md) may connect: NAME, `*.DOMAIN`, an IP address, a CIDR \
          range or `*`, each with `:PORT` or for all ports. No wildcard covers a link-local address, and `*.DOMAIN` \
          covers no loopback address. Use the same value on all brokers.",
         "Empty: users of SQL cannot make a broker connect anywhere.";
@@ -664,11 +664,11 @@ broker_keys! {
          permissions on the topics.",
         "Empty: every user.";
     leat_pipeline_feedback_ratio: u64 = "leat.pipeline.feedback.ratio", long(1), None, Some("100"), Dynamic,
-        "How many records the pipelines of a [cycle of topics](pipelines.md#cycles) may feed back for each record \
+        "How many records the pipelines of a [cycle of topics](../guides/pipelines.md#cycles) may feed back for each record \
          that enters it. Beyond that, they are paused.",
         "Retries and most iterations end after far fewer rounds.";
     leat_sql_default_rules: Option<u32> = "leat.sql.default.rules", Kind::Int(1, 3), None, None, Start,
-        "The [rules version](sql/rules.md) of new statements in sessions without `SET 'rules'`: 2 runs scripts as \
+        "The [rules version](../compatibility/rules.md) of new statements in sessions without `SET 'rules'`: 2 runs scripts as \
          release 0.2.0 did. Use the same value on all brokers.",
         "Not set: the newest version.";
     leat_pipeline_base_bytes: u64 = "leat.pipeline.base.bytes", long(4096), Bytes, Some("16777216"), Dynamic,
@@ -680,9 +680,9 @@ broker_keys! {
          other threads keep every CPU busy. Otherwise these pipelines use idle CPU time.",
         "A backfill does not slow down producers if CPUs are idle, and still finishes if none is.";
     leat_pipeline_held_bytes_max: i64 = "leat.pipeline.held.bytes.max", long(-1), Bytes, Some("-1"), Dynamic,
-        "The most that a paused or stopped pipeline, or a savepoint, may [hold back](pipelines.md#retention-of-sources) \
+        "The most that a paused or stopped pipeline, or a savepoint, may [hold back](../guides/pipelines.md#retention-of-sources) \
          from retention or compaction in one partition; -1 is no limit, unless one that is not paused \
-         [fills the disk](pipelines.md#memory-and-disk). Beyond it, the records are removed, \
+         [fills the disk](../guides/pipelines.md#memory-and-disk). Beyond it, the records are removed, \
          and the pipeline or savepoint can never continue.",
         "Only an operator can decide that disk space matters more than a pipeline's state.";
     leat_pipeline_standby: bool = "leat.pipeline.standby", Kind::Bool, None, Some("true"), Dynamic,

@@ -4,7 +4,7 @@
 use super::error::ValueError;
 
 /// A configuration key with its descriptions, as errors, `DescribeConfigs`, `leat config` and
-/// docs/configuration.md show them.
+/// docs/reference/configuration.md show them.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
     /// Kafka's property name where Kafka has one, `leat.*` otherwise.

@@ -11,7 +11,7 @@
 //! hostname   node.id from the host name          memory   default budgets by the available memory
 //! remote     the object store's location, and the rules for tiered topics
 //! allowed_hosts   the addresses to which connectors may connect
-//! render     `leat config`, docs/configuration.md
+//! render     `leat config`, docs/reference/configuration.md
 //! ```
 
 mod address;

@@ -1,4 +1,4 @@
-//! Renders the configuration for `leat config` and for docs/configuration.md, which a test keeps in
+//! Renders the configuration for `leat config` and for docs/reference/configuration.md, which a test keeps in
 //! sync.
 
 use std::borrow::Cow;
@@ -99,7 +99,7 @@ effective configuration and the source of each value. A key that changes \"at on
 `IncrementalAlterConfigs` or `AlterConfigs`, for one broker or as the cluster-wide default.
 ";
 
-/// Generates the contents of docs/configuration.md.
+/// Generates the contents of docs/reference/configuration.md.
 pub fn document() -> String {
     let mut text = PREAMBLE.to_owned();
     text.push_str("\n## Broker\n\n| key | type | default | changes | description, and the reason for the default |\n|---|---|---|---|---|\n");

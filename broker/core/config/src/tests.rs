@@ -346,10 +346,10 @@ fn jitter_stays_within_its_bound_and_differs_between_partitions() {
 
 #[test]
 fn docs_configuration_md_matches_the_tables() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/configuration.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/configuration.md");
     if std::env::var_os("LEAT_WRITE_DOCS").is_some() {
         std::fs::write(&path, document()).expect("write");
     }
-    let written = std::fs::read_to_string(&path).expect("docs/configuration.md");
+    let written = std::fs::read_to_string(&path).expect("docs/reference/configuration.md");
     assert_eq!(written, document(), "run `LEAT_WRITE_DOCS=1 cargo test -p leat-config docs_` and commit the page");
 }

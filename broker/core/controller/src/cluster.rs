@@ -72,7 +72,7 @@ impl PartitionObservation {
     }
 }
 
-/// The configuration that decisions depend on; docs/configuration.md explains the keys.
+/// The configuration that decisions depend on; docs/reference/configuration.md explains the keys.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub is_balancing_enabled: bool,

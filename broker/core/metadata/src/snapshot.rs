@@ -1,4 +1,4 @@
-//! Image serialization. The framing is that of Leat's small files (docs/disk.md): `LEATIMAG`,
+//! Image serialization. The framing is that of Leat's small files (docs/internals/disk.md): `LEATIMAG`,
 //! version u16, 0 u16, length u32, CRC-32 u32 over the first 16 bytes and the body. The body is one
 //! prost message with everything in sorted order, so that equal images encode to equal bytes.
 

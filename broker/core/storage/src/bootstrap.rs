@@ -1,4 +1,4 @@
-//! How a node joined its cluster (docs/disk.md, "`cluster`"): its directory id, its replica id in
+//! How a node joined its cluster (docs/internals/disk.md, "`cluster`"): its directory id, its replica id in
 //! the metadata group, and that group's initial voters, which the metadata log does not contain.
 
 use std::path::Path;

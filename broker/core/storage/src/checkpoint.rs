@@ -33,7 +33,7 @@ pub fn term_at(epochs: &[EpochEntry], index: u64) -> Option<u64> {
     Some(epochs[after.checked_sub(1)?].term)
 }
 
-/// A partition's state at one applied index. docs/disk.md describes the format.
+/// A partition's state at one applied index. docs/internals/disk.md describes the format.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Checkpoint {
     pub applied: u64,

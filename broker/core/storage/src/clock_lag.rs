@@ -1,6 +1,6 @@
 //! Corrects the modification times that the machine's clock has set while it was behind. Records
 //! without a timestamp and the results of pipelines expire by them. The `clock-lag` file
-//! (docs/disk.md) keeps the correction across restarts. A correction only ever delays expiry.
+//! (docs/internals/disk.md) keeps the correction across restarts. A correction only ever delays expiry.
 
 use std::path::Path;
 use std::time::{Instant, UNIX_EPOCH};

@@ -1,4 +1,4 @@
-//! The generated keys that encrypt the secrets of connectors (docs/disk.md, "`connector-keys`"). A key
+//! The generated keys that encrypt the secrets of connectors (docs/internals/disk.md, "`connector-keys`"). A key
 //! is never removed.
 
 use std::path::Path;

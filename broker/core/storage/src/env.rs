@@ -37,7 +37,7 @@ pub struct Env {
 
 /// Tracks whether the page cache can be trusted. After a failed sync the kernel marks the unwritten
 /// pages clean: reads return them until they are evicted, and no later sync writes them. From then
-/// on files are read from the disk itself, including by the next process (docs/disk.md, "Start").
+/// on files are read from the disk itself, including by the next process (docs/internals/disk.md, "Start").
 #[derive(Debug, Default)]
 struct PageCacheState {
     is_suspect: AtomicBool,

@@ -1,4 +1,4 @@
-//! The envelope of Leat's small metadata files: magic, kind, version, length, CRC-32 (docs/disk.md,
+//! The envelope of Leat's small metadata files: magic, kind, version, length, CRC-32 (docs/internals/disk.md,
 //! "Small files"). In this module "frame" means that envelope, not the frame of a log entry.
 
 use std::io::ErrorKind;

@@ -1,5 +1,5 @@
 //! Incarnations (runs of a broker process) that have used a data directory, and those observed on
-//! other brokers (docs/disk.md, "`incarnations`"). There are two signs that a directory was rolled
+//! other brokers (docs/internals/disk.md, "`incarnations`"). There are two signs that a directory was rolled
 //! back, for example from a backup: the file is a copy of the one that was written, or another
 //! broker has seen an incarnation that is missing from the file.
 

@@ -1,4 +1,4 @@
-//! The logs that a data directory has held (docs/disk.md, "`inventory`"). Without this list, a
+//! The logs that a data directory has held (docs/internals/disk.md, "`inventory`"). Without this list, a
 //! partition whose directory was deleted looks like one that was never written, and a restored one
 //! like the original.
 //!

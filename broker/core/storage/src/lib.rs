@@ -4,7 +4,7 @@
 //! ```text
 //!   log start                                 end offset
 //!      |                                          |
-//!  [ segment 0 ][ segment 1 ][ segment 2 (active) ]        docs/disk.md has every byte
+//!  [ segment 0 ][ segment 1 ][ segment 2 (active) ]        docs/internals/disk.md has every byte
 //!    .log         record batches and control frames, one per Raft entry
 //!    .index       offset -> position        .timeindex   timestamp -> offset
 //!    .entries     Raft index -> position

@@ -1,5 +1,5 @@
 //! A data directory that a restore fills. Its `restoring` file keeps brokers from starting, from
-//! before the first log is written until everything is durable (docs/disk.md, "`restoring`").
+//! before the first log is written until everything is durable (docs/internals/disk.md, "`restoring`").
 
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,6 @@
 //! Snapshots: a replica receives a copy of the log if its leader no longer has the entries it is
 //! missing, or if its local log is corrupt. It receives file ranges up to an applied entry, and
-//! that entry's checkpoint (docs/disk.md, "Snapshot transfer").
+//! that entry's checkpoint (docs/internals/disk.md, "Snapshot transfer").
 //!
 //! The replica writes them to a staging directory next to its partition directory and validates
 //! them. The staging directory replaces the partition directory only once it is fully durable.

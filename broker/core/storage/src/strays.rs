@@ -1,7 +1,7 @@
 //! Strays: partitions that are not in the metadata, quarantined in separate directories until an
 //! operator restores them or their retention time expires.
 //!
-//! The `strays` file records each directory's origin and age (docs/disk.md, "`strays`"). A stray
+//! The `strays` file records each directory's origin and age (docs/internals/disk.md, "`strays`"). A stray
 //! directory that is not in the file is retained until an operator removes it. An entry whose
 //! directory is gone is dropped.
 

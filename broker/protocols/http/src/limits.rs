@@ -1,4 +1,4 @@
-//! The bounds of the HTTP server, and what happens at each. docs/http.md lists them for users.
+//! The bounds of the HTTP server, and what happens at each. docs/reference/http.md lists them for users.
 
 use std::time::Duration;
 

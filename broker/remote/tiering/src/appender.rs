@@ -21,7 +21,7 @@ const IN_FLIGHT_BATCHES_MAX: usize = 4096;
 /// The most offsets of one empty batch. A segment spans fewer than 2^31.
 const GAP_OFFSETS_MAX: i64 = 1 << 30;
 
-/// The low byte of a batch's attributes, and two of its flags (docs/disk.md).
+/// The low byte of a batch's attributes, and two of its flags (docs/internals/disk.md).
 const ATTRIBUTES_LOW_BYTE: usize = 22;
 const TRANSACTIONAL: u8 = 0x10;
 const HAS_DELETE_HORIZON: u8 = 0x40;

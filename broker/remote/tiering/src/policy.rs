@@ -14,7 +14,7 @@ const SWEEP_INTERVAL_MS_MAX: u64 = 24 * 3_600_000;
 /// The longest time between sweeps while chunks are pinned, in multiples of the delay.
 const PINNED_SWEEP_DELAYS: u64 = 6;
 
-/// See docs/disk.md, "Chunks".
+/// See docs/internals/disk.md, "Chunks".
 const CHUNK_HEADER_BYTES: u32 = 156;
 
 const BACKOFF_MS_MIN: u64 = 100;

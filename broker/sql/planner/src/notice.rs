@@ -24,7 +24,7 @@ impl Severity {
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $code:ident = $name:literal, $severity:ident;)*) => {
-        /// What a notice is about. A released code keeps its name; docs/sql/notices.md lists them.
+        /// What a notice is about. A released code keeps its name; docs/reference/sql/notices.md lists them.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Code {
             $($(#[$doc])* $code,)*
@@ -135,7 +135,7 @@ impl fmt::Display for Notice {
 mod tests {
     #[test]
     fn every_code_is_documented() {
-        let page = include_str!("../../../../docs/sql/notices.md");
+        let page = include_str!("../../../../docs/reference/sql/notices.md");
         for (name, severity) in super::CODES {
             assert!(page.contains(&format!("| `{name}` | {} |", severity.name())), "{name}");
         }

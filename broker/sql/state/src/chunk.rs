@@ -1,4 +1,4 @@
-//! The chunks of an export: a stored format, which docs/disk.md describes.
+//! The chunks of an export: a stored format, which docs/internals/disk.md describes.
 //!
 //! ```text
 //! chunk:  u32 length of the entries, their u32 CRC-32, entries

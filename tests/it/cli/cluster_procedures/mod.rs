@@ -1,4 +1,4 @@
-//! Runs the procedures of docs/cluster.md as written. Each test follows some sections in order, and
+//! Runs the procedures of docs/guides/cluster.md as written. Each test follows some sections in order, and
 //! must run all of their commands.
 //!
 //! ```text

@@ -1,10 +1,10 @@
-//! Reads the commands of docs/cluster.md.
+//! Reads the commands of docs/guides/cluster.md.
 
 use std::fs;
 use std::sync::LazyLock;
 
 static PAGE: LazyLock<String> =
-    LazyLock::new(|| fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cluster.md")).unwrap());
+    LazyLock::new(|| fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides/cluster.md")).unwrap());
 
 /// A command in a code block, without its comment.
 #[derive(Clone, Debug)]

@@ -23,7 +23,7 @@ const PORTS: [u16; 4] = [9092, 9093, 9192, 9644];
 const JWKS_URL: &str = "https://login.example/realms/main/protocol/openid-connect/certs";
 pub(super) const JWKS_FILE: &str = "jwks.json";
 
-/// What docs/cluster.md has the reader configure, and settings that keep the test short.
+/// What docs/guides/cluster.md has the reader configure, and settings that keep the test short.
 const BASE_CONFIG: &str = r#"log.dirs = "/etc/leat/data"
 leat.peer.listen = "one.example:9192"
 leat.cluster = "one.example:9192,two.example:9192,three.example:9192"
@@ -192,7 +192,7 @@ impl Deployment {
         });
     }
 
-    /// One step of a rolling restart, as docs/cluster.md describes it.
+    /// One step of a rolling restart, as docs/guides/cluster.md describes it.
     pub(super) fn restart(&mut self, broker: usize) {
         self.cluster.terminate(broker + 1);
         self.spawn(broker, START);

@@ -1,4 +1,4 @@
-//! Runs the cluster procedures of docs/security.md as written, on three brokers, while a producer
+//! Runs the cluster procedures of docs/guides/security.md as written, on three brokers, while a producer
 //! and a consumer run. `pages.rs` runs the page's `console` blocks, which need only one broker.
 //!
 //! ```text

@@ -1,10 +1,10 @@
-//! Reads the steps of a procedure from docs/security.md.
+//! Reads the steps of a procedure from docs/guides/security.md.
 
 use std::fs;
 use std::sync::LazyLock;
 
 static PAGE: LazyLock<String> =
-    LazyLock::new(|| fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/security.md")).unwrap());
+    LazyLock::new(|| fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides/security.md")).unwrap());
 
 /// One instruction to the reader.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-"""The benchmarks of bench/README.md. docs/benchmarking.md explains how to run them.
+"""The benchmarks of bench/README.md. docs/guides/benchmarking.md explains how to run them.
 
     runner, worker                      run sections, and save each in bench/results
     section, sections/                  what a section receives and records, and one module for each

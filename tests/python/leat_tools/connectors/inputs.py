@@ -23,7 +23,7 @@ def test_smoke_the_manual_copies_a_view_without_a_second_topic(rig: Rig) -> None
     db.execute("INSERT INTO orders VALUES (1, 'tea'), (2, 'tea'), (3, 'jam')")
     leat.sql(f"CREATE CONNECTION shop WITH ({db.options()})")
     leat.sql("CREATE TABLE orders USING CONNECTION shop WITH ('connector'='postgres-cdc', 'table-name'='orders')")
-    page = (Path(__file__).parents[4] / "docs/connectors/README.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/guides/connectors/README.md").read_text()
     leat.sql(page.split("## A sink of a topic")[1].split("```sql")[1].split("```")[0])
     db.wait_rows("TABLE items ORDER BY 1", [("jam", 1), ("tea", 2)])
     leat.kill(1)

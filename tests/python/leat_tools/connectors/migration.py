@@ -1,4 +1,4 @@
-"""Follows docs/migration.md with Apache Kafka, and back with MirrorMaker 2. A second Leat broker is the old registry."""
+"""Follows docs/guides/migration.md with Apache Kafka, and back with MirrorMaker 2. A second Leat broker is the old registry."""
 
 import json
 import re
@@ -29,7 +29,7 @@ def consume(side: Side, count: int) -> list[int]:
 
 
 def read_page(addresses: dict[str, str]) -> str:
-    page = (ROOT / "docs/migration.md").read_text()
+    page = (ROOT / "docs/guides/migration.md").read_text()
     for name, address in addresses.items():
         page = page.replace(name, address)
     return page

@@ -1,4 +1,4 @@
-"""Runs docs/connectors/README.md: its example, and what it says about monitoring."""
+"""Runs docs/guides/connectors/README.md: its example, and what it says about monitoring."""
 
 import json
 import re
@@ -7,7 +7,7 @@ from ..wait import wait_until
 from ..workspace import ROOT
 from .rig import Brokers, Rig
 
-PAGE = (ROOT / "docs/connectors/README.md").read_text()
+PAGE = (ROOT / "docs/guides/connectors/README.md").read_text()
 
 
 def wait_problems(leat: Brokers, *expected: str) -> None:

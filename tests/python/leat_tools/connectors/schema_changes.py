@@ -20,7 +20,7 @@ def replace(leat: Brokers, name: str) -> None:
 
 def test_smoke_the_steps_of_the_manual_migrate_a_table(rig: Rig) -> None:
     db, leat = rig.db, rig.leat
-    page = (ROOT / "docs/connectors/postgres-source.md").read_text().split("## Migrating a table")[1].split("\n## ")[0]
+    page = (ROOT / "docs/guides/connectors/postgres-source.md").read_text().split("## Migrating a table")[1].split("\n## ")[0]
     in_postgres, in_leat = re.findall(r"```sql\n(.*?)```", page, re.DOTALL)
     db.execute("""
         CREATE TABLE orders (id int PRIMARY KEY, amount numeric(5, 2)); ALTER TABLE orders REPLICA IDENTITY FULL;

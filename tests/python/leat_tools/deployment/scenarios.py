@@ -1,4 +1,4 @@
-"""The procedures of docs/deployment.md for Kubernetes, each under load."""
+"""The procedures of docs/guides/deployment.md for Kubernetes, each under load."""
 
 import base64
 import http.client

@@ -1,4 +1,4 @@
-"""Runs the example of docs/connectors/iceberg.md."""
+"""Runs the example of docs/guides/connectors/iceberg.md."""
 
 import os
 import re
@@ -14,7 +14,7 @@ from .sink import SMOKE_READERS, Sink, append
 
 
 def test_smoke_a_file_becomes_a_table_that_duckdb_reads(rig: Rig) -> None:
-    section = (ROOT / "docs/connectors/iceberg.md").read_text().split("\n## From a file to DuckDB\n")[1].split("\n## ")[0]
+    section = (ROOT / "docs/guides/connectors/iceberg.md").read_text().split("\n## From a file to DuckDB\n")[1].split("\n## ")[0]
     start, script, query, result = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)
     assert start.startswith("mkdir lake\nleat broker ")
     lake = Directory("shop", rig.directory / "lake")

@@ -84,7 +84,7 @@ fn replica_bytes(server: &Server, partition: &Partition) -> u64 {
     if is_open && !partition.is_recovering() && partition.placement().reassignment.is_none() {
         return bytes;
     }
-    // The staging directory of an incoming snapshot; see docs/disk.md.
+    // The staging directory of an incoming snapshot; see docs/internals/disk.md.
     let staging = server.directory.join(format!("{}.{}.seed", partition.dir_name(), partition.replica_id));
     bytes.max(log_bytes(server, &staging))
 }

@@ -27,7 +27,7 @@ const WRITER_IDS_MAX: usize = 16;
 /// The state lists so many rejections that are not acknowledged, since it must fit a record.
 const PENDING_REJECTIONS_MAX: usize = 10_000;
 
-/// The position of a sink's task (docs/disk.md, "Positions of connectors").
+/// The position of a sink's task (docs/internals/disk.md, "Positions of connectors").
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct SinkState {
     /// The last acknowledged record of each partition that has one.

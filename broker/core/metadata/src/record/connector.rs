@@ -16,7 +16,7 @@ pub struct SealedOptions {
     pub secrets: BTreeMap<String, SealedSecret>,
 }
 
-/// An encrypted value (docs/disk.md, "Secrets of connectors").
+/// An encrypted value (docs/internals/disk.md, "Secrets of connectors").
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SealedSecret {
     /// Identifies a generated key; 0 stands for `leat.connector.secret.key`.

@@ -1,4 +1,4 @@
-//! Log compaction: retains the latest record of each key, at its original offset. docs/disk.md
+//! Log compaction: retains the latest record of each key, at its original offset. docs/internals/disk.md
 //! ("Compaction") describes the on-disk changes and their order. Each batch is reduced to what
 //! Kafka's cleaner would leave.
 //!

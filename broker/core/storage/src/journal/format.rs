@@ -1,4 +1,4 @@
-//! The bytes of a journal file: commits of records, cut into sectors (docs/disk.md, "The journal").
+//! The bytes of a journal file: commits of records, cut into sectors (docs/internals/disk.md, "The journal").
 //!
 //! A disk writes a sector whole or not at all, and each has its own checksum. So a torn commit has
 //! sectors of an older generation or of zeros, whereas a sector with a wrong checksum is damage.

@@ -350,7 +350,7 @@ fn validate_frame(frame: &Bytes, end: LogEnd) -> Result<BatchHeader> {
     Ok(header)
 }
 
-/// Whether a new segment must be rolled before this frame (docs/disk.md, "When a segment ends").
+/// Whether a new segment must be rolled before this frame (docs/internals/disk.md, "When a segment ends").
 fn should_roll(config: &LogConfig, active: &ActiveSegment, header: &BatchHeader, frame: &[u8], now_ms: i64) -> bool {
     let indexer_state = &active.indexer.state;
     if !indexer_state.has_records {

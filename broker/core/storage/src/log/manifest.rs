@@ -1,5 +1,5 @@
 //! The manifest file records how far a compacted log is clean, where its Raft entries start, and
-//! which cleaned segment is being swapped in (docs/disk.md, "Compaction"). A cleaned segment is
+//! which cleaned segment is being swapped in (docs/internals/disk.md, "Compaction"). A cleaned segment is
 //! committed as soon as a manifest that refers to it is written.
 
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Recovery: finds where the log ends, and which parts of it are valid (docs/disk.md, "Start").
+//! Recovery: finds where the log ends, and which parts of it are valid (docs/internals/disk.md, "Start").
 //!
 //! Frames up to the checkpoint were synced, so the scan starts at the last offset index entry
 //! before it (the restart point). Every frame after the checkpoint is validated. An invalid frame

@@ -3,7 +3,7 @@
 //!
 //! | directory | belongs to Leat if | files in it that Leat owns |
 //! |---|---|---|
-//! | the data directory ([`data`]) | it has Leat's `meta` or `cluster` file | the names that docs/disk.md lists |
+//! | the data directory ([`data`]) | it has Leat's `meta` or `cluster` file | the names that docs/internals/disk.md lists |
 //! | a partition directory in it ([`partition`]) | it has an `.entries` file, or a segment, checkpoint or manifest with Leat's header | the same |
 //!
 //! Everything else is left untouched, since it may be needed.

@@ -1,5 +1,5 @@
 //! The `quarantine` file: the pipelines that endanger this broker, until the metadata has their
-//! pause (docs/disk.md).
+//! pause (docs/internals/disk.md).
 
 pub mod abort;
 

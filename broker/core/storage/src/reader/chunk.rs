@@ -1,4 +1,4 @@
-//! Builds a chunk from local entries (docs/disk.md, "Chunks").
+//! Builds a chunk from local entries (docs/internals/disk.md, "Chunks").
 
 use std::ops::Range;
 

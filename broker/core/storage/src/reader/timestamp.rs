@@ -1,7 +1,7 @@
 //! Finds offsets by timestamp. The result is exact for any order of timestamps, including within
 //! compressed batches.
 //!
-//! The two invariants in docs/disk.md (".timeindex") limit a search to the batches between two
+//! The two invariants in docs/internals/disk.md (".timeindex") limit a search to the batches between two
 //! entries. A search whose result may lie in a quarantined range fails.
 
 use std::sync::Arc;

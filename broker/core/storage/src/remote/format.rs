@@ -1,4 +1,4 @@
-//! The format of a chunk (docs/disk.md, "Chunks"). Nothing from the object store is trusted until
+//! The format of a chunk (docs/internals/disk.md, "Chunks"). Nothing from the object store is trusted until
 //! it matches a checksum that leads back to the replicated [`Chunk`].
 //!
 //! ```text

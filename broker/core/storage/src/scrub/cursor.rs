@@ -1,4 +1,4 @@
-//! The `scrub` file: how far an unfinished pass over a broker's logs has come (docs/disk.md).
+//! The `scrub` file: how far an unfinished pass over a broker's logs has come (docs/internals/disk.md).
 
 use std::path::Path;
 

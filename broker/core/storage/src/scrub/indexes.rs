@@ -1,5 +1,5 @@
 //! Compares a segment's index files with its frames. The sparse indexes are checked by their
-//! invariants (docs/disk.md), since the interval with which they were written is unknown.
+//! invariants (docs/internals/disk.md), since the interval with which they were written is unknown.
 
 use leat_protocol::records::BatchHeader;
 

@@ -1,5 +1,5 @@
 //! The replica-local frame at the start of each segment, which makes the segment self-describing
-//! (docs/disk.md, "The segment header").
+//! (docs/internals/disk.md, "The segment header").
 
 use std::fmt;
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! Lookups in a segment's three indexes, as free functions over their bytes: `.index` (offset to
 //! position), `.timeindex` (timestamp to offset) and `.entries` (Raft entry to position). Offsets
-//! are relative to the segment's base offset. docs/disk.md describes the formats.
+//! are relative to the segment's base offset. docs/internals/disk.md describes the formats.
 
 /// Bytes of an entry of `.index`: relative offset, position.
 pub(crate) const OFFSET_INDEX_ENTRY_LEN: usize = 8;

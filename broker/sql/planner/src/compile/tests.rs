@@ -789,30 +789,22 @@ fn deep_expressions() {
 /// that value.
 #[test]
 fn documentation_examples_are_correct() {
-    let document = concat!(
-        include_str!("../../../../../docs/sql/README.md"),
-        include_str!("../../../../../docs/sql/aggregates.md"),
-        include_str!("../../../../../docs/sql/dates.md"),
-        include_str!("../../../../../docs/sql/dialects.md"),
-        include_str!("../../../../../docs/sql/functions.md"),
-        include_str!("../../../../../docs/sql/joins.md"),
-        include_str!("../../../../../docs/sql/limits.md"),
-        include_str!("../../../../../docs/sql/options.md"),
-        include_str!("../../../../../docs/sql/patterns.md"),
-        include_str!("../../../../../docs/sql/postgresql.md"),
-        include_str!("../../../../../docs/sql/queries.md"),
-        include_str!("../../../../../docs/sql/rules.md"),
-        include_str!("../../../../../docs/sql/sources.md"),
-        include_str!("../../../../../docs/sql/statements.md"),
-        include_str!("../../../../../docs/sql/user-defined-functions.md"),
-        include_str!("../../../../../docs/sql/window-functions.md"),
-        include_str!("../../../../../docs/sql/windows.md"),
-    );
-    let blocks: Vec<&str> = document.split("```sql\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
+    let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs");
+    let paths = std::fs::read_dir(directory.join("reference/sql")).unwrap().map(|entry| entry.unwrap().path());
+    let paths = std::collections::BTreeSet::from_iter(paths.chain([directory.join("compatibility/rules.md")]));
+    // These need a schema registry, or are run.
+    let paths = paths
+        .iter()
+        .filter(|it| !["debezium.md", "formats.md", "sample-data.md"].iter().any(|name| it.ends_with(name)));
+    let pages = Vec::from_iter(paths.map(|path| std::fs::read_to_string(path).unwrap()));
+    let document = pages.concat();
+    // A broker runs the pages that use the sample data.
+    let blocks = Vec::from_iter(pages.iter().flat_map(|page| {
+        let blocks = page.split("```sql\n").skip(1).map(|rest| rest.split("```").next().unwrap());
+        blocks.filter(|block| block.contains("; -- ") || !page.contains("](sample-data.md"))
+    }));
     assert!(blocks.len() > 10);
-    let time_blocks = include_str!("../../../../../docs/time.md").split("```sql\n").skip(1);
-    let time_blocks = time_blocks.map(|rest| rest.split("```").next().unwrap());
-    for block in blocks.into_iter().chain(time_blocks) {
+    for block in blocks {
         if block.contains("; -- ") {
             for line in block.lines().filter(|line| !line.is_empty()) {
                 let (statement, expected) = line.split_once("; -- ").expect("SELECT expr; -- value");
@@ -840,14 +832,14 @@ fn documentation_examples_are_correct() {
     }
     assert!(differences > 10);
     for name in function::all().flat_map(|function| function.names) {
-        assert!(document.contains(&format!("`{name}`")) || *name == "||", "docs/sql/ does not name {name}");
+        assert!(document.contains(&format!("`{name}`")) || *name == "||", "docs/reference/sql/ does not name {name}");
     }
     for (name, _) in AGGREGATES {
-        assert!(document.contains(&format!("`{name}`")), "docs/sql/ does not name {name}");
+        assert!(document.contains(&format!("`{name}`")), "docs/reference/sql/ does not name {name}");
     }
     let settings = SETTINGS.iter().map(|(name, _)| *name);
     for name in settings.chain(super::source::KSQL_OPTIONS).chain(super::source::FLINK_OPTIONS) {
         let named = ["`", "'"].iter().any(|quote| document.contains(&format!("{quote}{name}{quote}")));
-        assert!(named, "docs/sql/ does not name the setting or option {name}");
+        assert!(named, "docs/reference/sql/ does not name the setting or option {name}");
     }
 }

@@ -1,4 +1,4 @@
-//! Encrypts the secrets among options (docs/disk.md, "Secrets of connectors"). Each is encrypted
+//! Encrypts the secrets among options (docs/internals/disk.md, "Secrets of connectors"). Each is encrypted
 //! separately, so that one can be replaced without the key of the others.
 
 use std::collections::BTreeMap;

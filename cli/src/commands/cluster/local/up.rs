@@ -72,7 +72,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
     }
     if args.secure && !cluster.state.secure {
         return Err(Error::Usage(
-            "--secure applies only to a new cluster. docs/security.md shows how to secure a running one, \
+            "--secure applies only to a new cluster. docs/guides/security.md shows how to secure a running one, \
              node by node"
                 .to_owned(),
         ));

@@ -1,1 +1,1 @@
-"""Nexmark in Leat and Flink SQL. The statements are in bench/nexmark, and the method in docs/benchmarking.md."""
+"""Nexmark in Leat and Flink SQL. The statements are in bench/nexmark, and the method in docs/guides/benchmarking.md."""
