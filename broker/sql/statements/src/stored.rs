@@ -167,8 +167,12 @@ fn set_limits(server: &Server, image: &Image, record: &mut StatementStored) -> R
         ..Limits::new(buffer_bytes, record_bytes)
     };
     let written = graph.sink().and_then(|sink| image.topic(&sink.output.topic));
-    if awaits_upstream && written.is_some_and(|topic| image.live_connectors().any(|it| it.topic_id() == topic.id)) {
-        graph.limits = graph.limits_for_connector();
+    if let Some(topic) =
+        written.filter(|topic| awaits_upstream && image.live_connectors().any(|it| it.topic_id() == topic.id))
+    {
+        // A table or view has the same rows whether or not a sink reads it with `FROM`.
+        let keeps_previous_rows = image.connector(&topic.name).is_some_and(|it| it.topic_id() == topic.id);
+        graph.limits = Limits { keeps_previous_rows, ..graph.limits_for_connector() };
     }
     record.plan = optimize::encode(&graph)?.into();
     Ok(())

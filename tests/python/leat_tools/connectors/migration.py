@@ -38,7 +38,7 @@ def read_page(addresses: dict[str, str]) -> str:
 def test_the_page_moves_topics_group_offsets_and_schemas(rig: Rig) -> None:
     kafka, registry, leat = Kafka(rig), rig.brokers(), rig.leat
     page = read_page({"kafka:9092": kafka.bootstrap, "registry:8081": registry.live.http, "leat:9092": leat.bootstrap})
-    create, query, describe, verify, promote, delete = map(shlex.split, re.findall(r"^ *leat (.*)", page, re.MULTILINE))
+    create, query, describe, verify, promote, delete = map(shlex.split, re.findall(r"^ *\$ leat (.*)", page, re.MULTILINE))
     for subject, schema in SCHEMAS.items():
         registry.command("schema", "register", subject, "-", "--type", "json", text=schema)
     kafka.command("topic", "create", "orders", "--partitions", 3)

@@ -54,6 +54,40 @@ def test_smoke_wider_types_and_added_columns_need_no_statement(rig: Rig) -> None
     assert not any(it["rejected"] for it in leat.connectors().values()), leat.connectors()
 
 
+def test_a_source_follows_although_the_target_is_down_or_altered_later(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n int", "VALUES (1, 1)")
+    source.read("t", options=", 'schema.change.behavior'='evolve'")
+    proxy = rig.proxy(db.server.port)
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, n int)")
+    leat.sql(f"CREATE TABLE o WITH ('connector'='jdbc', 'table-name'='o', {db.options(proxy.port)}); INSERT INTO o SELECT * FROM t")
+    db.wait_rows("TABLE o", [(1, 1)])
+    proxy.stall()
+    db.execute(f"ALTER TABLE o ALTER n TYPE bigint; ALTER TABLE t ALTER n TYPE bigint; UPDATE t SET n = {2**40}")
+    leat.wait_rows("SELECT * FROM o", [[1, 2**40]])
+    proxy.restore()
+    db.wait_rows("TABLE o", [(1, 2**40)])
+    db.execute("ALTER TABLE t ADD v text DEFAULT 'a'")
+    source.warns("t", "the sink o cannot follow")
+    db.execute("ALTER TABLE o ADD v text")
+    db.wait_rows("TABLE o", [(1, 2**40, "a")])
+
+
+def test_rows_that_have_failed_are_retracted_after_their_type_is_wider(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, u int, n int", f"VALUES (1, 1, {2**30}), (2, 1, {2**30}), (3, 1, 1)")
+    source.create("u", "id int PRIMARY KEY, n int", "VALUES (1, 4)")
+    source.read("t")
+    source.read("u")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, n bigint)")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT t.u, t.n * u.n FROM t JOIN u ON u.id = t.u")
+    db.wait_rows("TABLE o", [(1, 4)])
+    db.execute("ALTER TABLE t ALTER n TYPE bigint; DELETE FROM t WHERE id = 1; DELETE FROM t WHERE id = 2; UPDATE t SET n = 2")
+    db.wait_rows("TABLE o", [(1, 8)])
+    db.execute("DELETE FROM t")
+    db.wait_rows("TABLE o", [])
+
+
 def test_declared_types_stay_until_their_own_column_changes(rig: Rig) -> None:
     source, db, leat = Source(rig), rig.db, rig.leat
     for name, options in ("t", ""), ("fixed", ", 'schema.change.behavior'='ignore'"):

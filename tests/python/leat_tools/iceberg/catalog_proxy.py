@@ -80,6 +80,7 @@ class CatalogProxy:
         self.requests: list[tuple[str, str, int | None]] = []
         self.updates: list[dict[str, Any]] = []
         self._interceptors: dict[str, Interceptor] = {}
+        self._compactions: dict[str, HeldCommit] = {}
         self._server = ThreadingHTTPServer(("127.0.0.1", self.port), partial(_Handler, self))
         threading.Thread(target=self._server.serve_forever, daemon=True).start()
 
@@ -94,6 +95,10 @@ class CatalogProxy:
     def hold(self, table: str, is_applied: bool = False) -> HeldCommit:
         self.intercept(table, held := HeldCommit(is_applied))
         return held
+
+    def hold_compaction(self, table: str) -> HeldCommit:
+        self._compactions[table] = HeldCommit()
+        return self._compactions[table]
 
     def respond(self, method: str, target: str, authorization: str, body: bytes) -> Response | None:
         path = urlsplit(target).path
@@ -110,6 +115,8 @@ class CatalogProxy:
         updates = json.loads(body or "{}").get("updates", [])
         self.updates += updates
         interceptor = self._interceptors.pop(path.rsplit("/", 1)[1], None) if _adds_rows(updates) else None
+        if any(update.get("snapshot", {}).get("summary", {}).get("operation") == "replace" for update in updates):
+            interceptor = self._compactions.pop(path.rsplit("/", 1)[1], None)
         return interceptor(forward) if interceptor else forward()
 
     def _forward(self, method: str, target: str, body: bytes) -> Response:

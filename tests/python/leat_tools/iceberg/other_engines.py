@@ -64,7 +64,7 @@ def test_a_compaction_that_conflicts_with_a_deletion_is_given_up(rig: Rig) -> No
     for sink in workloads(rig, leat, lake, {"maintenance": "false"}):
         sink.advance(5)
         sink.spark("ALTER TABLE {table} SET TBLPROPERTIES ('write.delete.mode'='merge-on-read')")
-        held = proxy.hold(sink.name)
+        held = proxy.hold_compaction(sink.name)
         leat.sql(f"ALTER TABLE {sink.name} SET ('maintenance'='true')")
         held.wait()
         sink.spark("DELETE FROM {table} WHERE id % 7 = 0")

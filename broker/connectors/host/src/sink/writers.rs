@@ -71,9 +71,11 @@ impl KeyState {
     fn apply(&mut self, write: Write, lineages: &Lineages) -> (Delivery, bool) {
         let row = write.value.map(|value| Row { writer: write.writer, value });
         match write.repairs {
-            Some(offset) if Some(offset) == self.last_offset => return (Delivery::Repeated, false),
+            Some(offset) if Some(offset) == self.last_offset && self.rows.last() == row.as_ref() => {
+                return (Delivery::Repeated, false);
+            }
             Some(offset) if Some(offset) < self.last_offset => return (Delivery::Skipped, true),
-            // Compaction has removed the records before it.
+            // Compaction has removed the records before it, or its pipeline has ended since.
             Some(offset) => {
                 *self = KeyState { last_offset: Some(offset), rows: Vec::from_iter(row) };
                 return (Delivery::Unchanged, false);
@@ -247,6 +249,16 @@ mod tests {
             }
         }
         (target, last)
+    }
+
+    #[test]
+    fn a_repair_restores_the_row_of_a_pipeline_that_has_ended() {
+        let (mut state, row, running) = (KeyState::default(), Some(Bytes::from("b")), [(1, 1)].into());
+        let write =
+            |offset, writer, value, repairs| Write { offset, writer: Some(writer), value, repairs, needs_row: false };
+        state.apply(write(0, 2, row.clone(), None), &running);
+        state.apply(write(1, 1, None, None), &running);
+        assert_eq!(state.apply(write(2, 2, row, Some(1)), &running), (Delivery::Unchanged, false));
     }
 
     #[test]

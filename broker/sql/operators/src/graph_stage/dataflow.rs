@@ -99,7 +99,7 @@ impl StageConfig {
                 deletion_columns: node
                     .inputs
                     .first()
-                    .filter(|_| !graph.limits.writes_only_changes)
+                    .filter(|_| !graph.limits.keeps_previous_rows)
                     .map_or_else(Vec::new, |&it| deletion_columns[it].clone()),
                 failures: failures[id].clone(),
                 time_column: node.inputs.first().and_then(|&input| super::scan_columns::time_column(graph, input)),

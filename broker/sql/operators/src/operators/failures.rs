@@ -49,7 +49,7 @@ impl FailureHandling {
     /// For each node.
     pub(crate) fn of(graph: &Graph) -> Vec<FailureHandling> {
         let mut all = vec![FailureHandling::default(); graph.nodes.len()];
-        if !graph.limits.writes_only_changes {
+        if !graph.limits.keeps_previous_rows {
             return all;
         }
         let (changing, mut pending) = (graph.changing(), Vec::<(NodeId, Vec<usize>)>::new());

@@ -128,29 +128,30 @@ impl Stacks {
     }
 
     fn retract(&mut self, top: Option<Slot>, input: Input<'_>, cx: &mut Context<'_>) -> Result<(), StageError> {
-        let (row, weight) = (input.row.bytes(), input.meta.weight.unsigned_abs());
-        let lower = if top.is_some() && self.top != row { self.take_lower(row, cx.state)? } else { None };
-        let top = match top {
-            Some(top) if lower.is_some() || self.top == row => top,
+        let (mut row, weight) = (input.row.bytes(), input.meta.weight.unsigned_abs());
+        let mut substitute = None;
+        if self.placeholder.is_some()
+            && (top.is_none()
+                || (self.top != row && !cx.state.get(self.by_content.group(&self.key), row, &mut self.value)?))
+        {
             // A migration has changed the placeholder, or the row no longer fails.
-            Some(top) if self.is_top_placeholder()? => {
-                cx.counts.kept[0] -= top.weight;
-                cx.counts.cancelled[0] += top.weight;
-                cx.out.push_encoded(&self.top)?;
-                cx.out.finish_row(Meta { weight: -1, ..*input.meta })?;
-                return self.pop(top, input.meta, cx);
-            }
+            substitute = if top.is_some() { self.find_placeholder(cx.state)? } else { None };
             // The row has failed in a generation without placeholders.
-            _ if self.placeholder.as_ref().is_some_and(|it| it.matches(input.row)) => return Ok(()),
-            _ => return Err(UNKNOWN_ROW.into()),
-        };
-        let (is_top, slot) = (lower.is_none(), lower.unwrap_or(top));
+            if substitute.is_none() && self.placeholder.as_ref().is_some_and(|it| it.matches(input.row)) {
+                return Ok(());
+            }
+        }
+        row = substitute.as_deref().unwrap_or(row);
+        let (top, is_top) = (top.ok_or(UNKNOWN_ROW)?, self.top == row);
+        let slot = if is_top { top } else { self.take_lower(row, cx.state)?.ok_or(UNKNOWN_ROW)? };
+        let weight = if self.is_placeholder(row)? { weight.min(slot.weight) } else { weight };
         let slot = Slot { weight: slot.weight.checked_sub(weight).ok_or(UNKNOWN_ROW)?, ..slot };
         cx.counts.kept[0] -= weight;
         cx.counts.cancelled[0] += weight;
         match (is_top, slot.weight) {
             (true, 0) => {
-                cx.out.push_row(input.row, Meta { weight: -1, ..*input.meta })?;
+                cx.out.push_encoded(row)?;
+                cx.out.finish_row(Meta { weight: -1, ..*input.meta })?;
                 self.pop(top, input.meta, cx)
             }
             (true, _) => self.put_top(slot, row, cx.state),
@@ -159,11 +160,22 @@ impl Stacks {
         }
     }
 
-    fn is_top_placeholder(&mut self) -> Result<bool, CorruptState> {
+    fn is_placeholder(&mut self, row: &[u8]) -> Result<bool, CorruptState> {
         let Some(placeholder) = &self.placeholder else { return Ok(false) };
         self.decoded.discard_row();
-        self.decoded.push_encoded(&self.top)?;
+        self.decoded.push_encoded(row)?;
         Ok(placeholder.matches(self.decoded.pending()))
+    }
+
+    /// The highest one in the stack of the current key.
+    fn find_placeholder(&mut self, state: &mut Store) -> Result<Option<Vec<u8>>, StageError> {
+        let (mut row, mut from, mut below) = (self.top.clone(), Vec::new(), Entries::default());
+        while !self.is_placeholder(&row)? {
+            state.scan(self.by_depth.group(&self.key), &from, 1, &mut below)?;
+            let Some((depth, lower)) = below.get(0) else { return Ok(None) };
+            (from, row) = ([depth, &[0]].concat(), lower.to_vec());
+        }
+        Ok(Some(row))
     }
 
     /// Replaces the top by the row below it, if there is one.

@@ -39,10 +39,12 @@ pub struct Limits {
     /// time. From feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub defers_sessions: bool,
-    /// The output is a connector's. So an unchanged row is not written again, and the copy of a table keeps the previous
-    /// row of one that is rejected. From feature level 6.
+    /// The output is a connector's. So an unchanged row is not written again. From feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub writes_only_changes: bool,
+    /// Only a connector reads the output. So a row that is rejected leaves the previous one. From feature level 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_previous_rows: bool,
     /// The copy of a table deletes only keys that it has written. From feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deletes_only_own_rows: bool,
@@ -71,6 +73,7 @@ impl Limits {
             applies_each_partial: false,
             defers_sessions: true,
             writes_only_changes: false,
+            keeps_previous_rows: false,
             deletes_only_own_rows: false,
         }
     }

@@ -40,7 +40,12 @@ impl Graph {
         let has_filter = self.nodes.iter().zip(self.deletion_columns()).any(|(node, columns)| {
             matches!(&node.kind, NodeKind::Calc(it) if columns.iter().any(|&at| matches!(it.projection[at], Expr::Case(..))))
         });
-        Limits { writes_only_changes: true, deletes_only_own_rows: reads_all || has_filter, ..self.limits }
+        Limits {
+            writes_only_changes: true,
+            keeps_previous_rows: true,
+            deletes_only_own_rows: reads_all || has_filter,
+            ..self.limits
+        }
     }
 
     /// For each node whose rows are upserts, the columns that are true for a deletion. No expression

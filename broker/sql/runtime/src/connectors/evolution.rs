@@ -2,12 +2,16 @@
 //! so another thread runs the statement.
 
 use std::collections::HashMap;
+use std::time::{Duration, Instant};
 
 use leat_connector_api::Column;
 use leat_metadata::{Connector, Image};
 use leat_protocol::Uuid;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+
+/// A refused request is tried again after this long, while its task runs on.
+const RETRY_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Evolution {
@@ -21,43 +25,49 @@ pub enum Evolution {
 struct Request {
     connector: Connector,
     evolution: Evolution,
-    outcome: Option<Result<(), String>>,
+    is_pending: bool,
+    outcome: Option<(Result<(), String>, Instant)>,
 }
 
 #[derive(Debug, Default)]
 pub struct Evolutions {
-    /// The last one of each connector.
-    requests: Mutex<HashMap<Uuid, Request>>,
+    /// By connector.
+    requests: Mutex<HashMap<Uuid, Vec<Request>>>,
     added: Notify,
 }
 
 impl Evolutions {
     /// Returns why the table stays as it is; `None` while the task must wait for its restart, and ask again.
     pub fn request(&self, image: &Image, connector: &Connector, evolution: Evolution) -> Option<String> {
-        let mut requests = self.requests.lock();
-        requests.retain(|id, _| image.connector_by_id(*id).is_some());
-        if let Some(last) = requests.get(&connector.id()) {
-            let is_covered = match (&last.evolution, &evolution) {
-                (Evolution::Schema(last), Evolution::Schema(id)) => id <= last,
-                (last, evolution) => last == evolution,
-            };
-            match &last.outcome {
-                None => return None,
-                Some(Ok(())) if last.connector.version == connector.version => return None,
-                Some(Ok(())) if is_covered => return Some("it was replaced, and still lacks these columns".to_owned()),
-                Some(Err(reason)) if is_covered => return Some(reason.clone()),
-                Some(_) => {}
+        let mut all = self.requests.lock();
+        all.retain(|id, _| image.connector_by_id(*id).is_some());
+        let requests = all.entry(connector.id()).or_default();
+        // A success is remembered, so that a replacement without the desired effect is not repeated forever.
+        requests.retain(|it| {
+            it.connector.version == connector.version || it.is_pending || matches!(it.outcome, Some((Ok(()), _)))
+        });
+        let Some(request) = requests.iter_mut().find(|it| it.evolution == evolution) else {
+            requests.push(Request { connector: connector.clone(), evolution, is_pending: true, outcome: None });
+            self.added.notify_one();
+            return None;
+        };
+        match request.outcome.as_ref()? {
+            (Ok(()), _) => (request.connector.version != connector.version)
+                .then(|| "it was replaced, and still lacks these columns".to_owned()),
+            (Err(reason), at) => {
+                if at.elapsed() > RETRY_INTERVAL {
+                    request.is_pending = true;
+                    self.added.notify_one();
+                }
+                Some(reason.clone())
             }
         }
-        requests.insert(connector.id(), Request { connector: connector.clone(), evolution, outcome: None });
-        self.added.notify_one();
-        None
     }
 
-    /// Waits for a request without an outcome.
+    /// Waits for a pending request.
     pub async fn next(&self) -> (Connector, Evolution) {
         loop {
-            if let Some(request) = self.requests.lock().values().find(|it| it.outcome.is_none()) {
+            if let Some(request) = self.requests.lock().values().flatten().find(|it| it.is_pending) {
                 return (request.connector.clone(), request.evolution.clone());
             }
             self.added.notified().await;
@@ -65,11 +75,15 @@ impl Evolutions {
     }
 
     /// Without an outcome, the task's next request is a new one.
-    pub fn finish(&self, connector: Uuid, outcome: Option<Result<(), String>>) {
-        let mut requests = self.requests.lock();
-        match requests.get_mut(&connector) {
-            Some(request) if outcome.is_some() => request.outcome = outcome,
-            _ => drop(requests.remove(&connector)),
+    pub fn finish(&self, connector: Uuid, evolution: &Evolution, outcome: Option<Result<(), String>>) {
+        let mut all = self.requests.lock();
+        let Some(requests) = all.get_mut(&connector) else { return };
+        let Some(index) = requests.iter().position(|it| it.evolution == *evolution) else { return };
+        match outcome {
+            Some(outcome) => {
+                (requests[index].is_pending, requests[index].outcome) = (false, Some((outcome, Instant::now())))
+            }
+            None => drop(requests.remove(index)),
         }
     }
 }

@@ -21,19 +21,21 @@ type Columns = Vec<(String, LogicalType)>;
 pub(crate) async fn serve(pipelines: &Pipelines) {
     loop {
         let (connector, evolution) = pipelines.connectors.evolutions.next().await;
-        let (name, result) = (&connector.name, boxed(evolve(pipelines, &connector, evolution)).await);
+        let (name, result) = (&connector.name, boxed(evolve(pipelines, &connector, evolution.clone())).await);
         match &result {
             Ok(()) => tracing::info!(connector = %name, "a table has got new columns"),
-            Err(reason) => tracing::warn!(connector = %name, %reason, "could not give a table new columns"),
+            Err(reason) => tracing::debug!(connector = %name, %reason, "could not give a table new columns"),
         }
         let is_final = result.as_ref().err().is_none_or(|it| it.kind() != ErrorKind::Retriable);
         let outcome = is_final.then(|| result.map_err(|it| it.message.trim_end_matches('.').to_owned()));
-        pipelines.connectors.evolutions.finish(connector.id(), outcome);
+        pipelines.connectors.evolutions.finish(connector.id(), &evolution, outcome);
     }
 }
 
 pub(super) fn is_current(image: &Image, connector: &Connector) -> bool {
-    image.connector(&connector.name).is_some_and(|it| it.id == connector.id && it.version == connector.version)
+    image
+        .connector(&connector.name)
+        .is_some_and(|it| (&it.id, it.version, it.state()) == (&connector.id, connector.version, connector.state()))
 }
 
 async fn evolve(pipelines: &Pipelines, connector: &Connector, evolution: Evolution) -> Result<(), Failure> {
@@ -54,9 +56,12 @@ async fn evolve(pipelines: &Pipelines, connector: &Connector, evolution: Evoluti
     // The sinks come first, since the source's snapshot fills their columns.
     for (sink, text) in sink_statements(pipelines, &catalog, (&entry.statement, &text), (&old, &columns))? {
         let Some(connector) = image.connector(&sink.name) else { continue };
-        if let Err(reason) = boxed(replace(pipelines, connector, &sink, &text)).await {
-            tracing::warn!(connector = %sink.name, %reason, "could not give a sink the new columns of a source");
-        }
+        boxed(replace(pipelines, connector, &sink, &text)).await.map_err(|reason| {
+            match is_current(&pipelines.server.image(), connector) {
+                true => conflict(format!("the sink {} cannot follow: {}", sink.name, reason.message)),
+                false => Failure::new(ErrorKind::Retriable, reason.message),
+            }
+        })?;
     }
     replace(pipelines, connector, &entry.statement, &text).await
 }

@@ -60,8 +60,7 @@ pub(crate) fn follow(
     sink: &Statement,
     (old, new): (&Definition, &Definition),
 ) -> Option<StatementStored> {
-    let has_same_names = old.columns.iter().map(|it| &it.name).eq(new.columns.iter().map(|it| &it.name));
-    if !(new.connector_kind()?.evolves_target || has_same_names)
+    if !(new.connector_kind()?.evolves_target || has_same_names(old, new))
         || super::table::incompatible_part(old, new, true).is_some()
     {
         return None;
@@ -69,4 +68,8 @@ pub(crate) fn follow(
     let connector = Some(Box::new(Connector::clone(pipelines.server.image().connector(&sink.name)?)));
     let record = StoredStatement::of(&pipelines.server, sink).record(&sink.name);
     Some(StatementStored { replaces: true, keeps_state: true, connector, ..record })
+}
+
+pub(super) fn has_same_names(old: &Definition, new: &Definition) -> bool {
+    old.columns.iter().map(|it| &it.name).eq(new.columns.iter().map(|it| &it.name))
 }

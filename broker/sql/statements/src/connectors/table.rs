@@ -57,7 +57,15 @@ pub(crate) async fn create(
     let keys = [driver.option_keys(), &TABLE_OPTIONS[..]].concat();
     let change = OptionChange::replacing(connector.options.clone(), &Vec::from_iter(define.driver_options()), &keys)?;
     connector.options = apply(pipelines, &connector, change).await?;
-    let (table, warnings) = boxed(prepare(pipelines, &*driver, &connector, &declared)).await?;
+    let (table, warnings) = match &out.evolved {
+        // A target that is down must not keep its source from following. It rejects the values that it cannot hold.
+        Some(evolved) if only_retypes_sink(pipelines, &declared) => {
+            let (columns, primary_key) = declared.physical_columns();
+            let columns = columns.into_iter().map(|(name, data_type)| Column { name, data_type }).collect();
+            (Table { columns, primary_key, details: evolved.details.clone().into(), ..Table::default() }, Vec::new())
+        }
+        _ => boxed(prepare(pipelines, &*driver, &connector, &declared)).await?,
+    };
     if out.evolved.as_ref().is_some_and(|it| !super::evolution::is_current(&server.image(), it)) {
         return Err(Failure::new(ErrorKind::Retriable, format!("{name} was changed meanwhile")).into());
     }
@@ -75,6 +83,12 @@ pub(crate) async fn create(
     let topic = definition.sink_input().map_or(name, |input| &input.source.topic);
     out.send_created(format!("Table {name} is {outcome}. Its connector {verb} topic {topic}."), definition.dialect)
         .await
+}
+
+fn only_retypes_sink(pipelines: &Pipelines, new: &Definition) -> bool {
+    let catalog = pipelines.catalog(&pipelines.server.image());
+    new.connector_kind().is_some_and(|it| !it.is_source())
+        && catalog.definitions.get(&new.name).is_some_and(|old| super::input::has_same_names(old, new))
 }
 
 /// The connector keeps its topic and its position.

@@ -51,7 +51,10 @@ pub(super) fn check(task: &Task<'_>, index: usize, capture: &Capture) -> Result<
         let is_read = capture.present().any(|read| read.number == it.number);
         behavior == Behavior::Evolve && !is_read && !it.is_generated && !is_taken(&it.name)
     });
-    columns.extend(added.map(Attribute::column));
+    // Wider types come first and alone, since a sink may refuse added columns.
+    if columns == table.columns {
+        columns.extend(added.map(Attribute::column));
+    }
     let refusal =
         if columns == table.columns { None } else { Some(task.output.evolve(index, columns).ok_or(Exit::Evolve)?) };
     let warning = refusal.map(|reason| format!("it cannot follow the columns in PostgreSQL: {reason}"));

@@ -193,7 +193,7 @@ impl ScanInput {
                 let timestamp = self.timestamp(record.timestamp);
                 let deletions = self.decoder.decode_change_as_deletions(&record, timestamp);
                 let is_upsert = deletions.added.is_some() && self.scan.source.deletion_column().is_some();
-                if !(is_upsert && self.graph.limits.writes_only_changes) {
+                if !(is_upsert && self.graph.limits.keeps_previous_rows) {
                     push_change(&deletions, self.meta(record.offset, index, timestamp, watermark), batch)?;
                 }
                 if let Some(time) = self.decode_as_deletion(&record, batch) {
@@ -218,7 +218,7 @@ impl ScanInput {
     #[cold]
     fn decode_as_deletion(&mut self, record: &RecordRef<'_>, batch: &mut Batch) -> Option<i64> {
         let (source, deletes) =
-            (&self.scan.source, self.graph.reconciles_tables && !self.graph.limits.writes_only_changes);
+            (&self.scan.source, self.graph.reconciles_tables && !self.graph.limits.keeps_previous_rows);
         source.deletion_column().filter(|_| deletes && source.schemas.envelope.is_none())?;
         let timestamp = self.timestamp(record.timestamp);
         let decoded = self.decoder.decode(&RecordRef { value: None, ..*record }, timestamp, batch);

@@ -61,7 +61,7 @@ impl Results {
         Results {
             having: plan.having.as_ref().map(|having| Condition::new(having, setup.is_strict)),
             is_distinct: plan.calls.is_empty() && !setup.is_lowered,
-            check: setup.limits.writes_only_changes.then(|| UpdateCheck::new(&setup.failures)),
+            check: setup.limits.keeps_previous_rows.then(|| UpdateCheck::new(&setup.failures)),
             new_results: Vec::new(),
             row: Batch::new(0),
         }

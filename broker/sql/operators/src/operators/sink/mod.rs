@@ -128,7 +128,7 @@ pub(super) fn build(sink: &Sink, setup: &Setup) -> Built {
         own_partition: setup.partition % setup.output_partitions.max(1),
         is_placed: setup.is_lowered && sink.output.placement != Placement::RecordKey,
         deletes_unwritable: setup.reconciles_tables
-            && !setup.limits.writes_only_changes
+            && !setup.limits.keeps_previous_rows
             && (is_changing || !setup.deletion_columns.is_empty()),
         placeholder: setup.failures.placeholder.clone(),
     };
