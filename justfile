@@ -272,6 +272,14 @@ tool *ARGS:
 deb *ARGS:
     packaging/deb "$@"
 
+# Build the Debian package and the tarball of a release into target/release-files
+release-files *ARGS:
+    packaging/release "$@"
+
+# Build the manual as a searchable site into target/site; needs mdBook
+site *ARGS:
+    @{{ tools }} site "$@"
+
 # Run the demo
 demo:
     cargo run -- demo

@@ -7,7 +7,7 @@ source .ci/tools.sh
 # NAME:MINUTES, in order. The time limits allow for a build from cold on two cores.
 RELEASE_STAGE=release:90
 # shellcheck disable=SC2034 # read by .ci/run
-DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 smoke:10 tests:45 ignored-tests:30 few-graphs:10 few-patterns:10 nexmark:5 few-round-trips:10 clients:20 few-connectors:10 few-iceberg:10)
+DEFAULT_STAGES=(format:2 scripts:5 site:5 dependencies:5 clippy:20 build:40 smoke:10 tests:45 ignored-tests:30 few-graphs:10 few-patterns:10 nexmark:5 few-round-trips:10 clients:20 few-connectors:10 few-iceberg:10)
 # shellcheck disable=SC2034
 FULL_STAGES=(
   few-postgres-clients:10 isolation:20 browser:20
@@ -78,6 +78,11 @@ stage_scripts() {
   (cd tests/python && mypy --cache-dir "$CI_WORK/mypy")
   actionlint
   .ci/test-resume
+}
+
+stage_site() {
+  install_mdbook
+  python3 -m leat_tools site --output "$CI_WORK/site"
 }
 
 stage_dependencies() { cargo-deny --locked check bans licenses sources; }
@@ -297,6 +302,6 @@ stage_upgrade() { release_tool release upgrade b78a4722; }
 stage_endurance() { release_tool endurance --minutes 6; }
 
 stage_package() {
-  packaging/deb --binary "$optimized" --output "$CI_WORK"
-  packaging/check "$CI_WORK"/leat_*.deb
+  packaging/release --binary "$optimized" --output "$CI_WORK/release"
+  packaging/check "$CI_WORK/release"
 }

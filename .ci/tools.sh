@@ -3,8 +3,8 @@
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}
 GO_VENV=$cache/leat-go CONDA_TOOLS=$cache/leat-tools/conda DEPLOYMENT_TOOLS=$cache/leat-tools/deployment
-MINIO_TOOLS=$cache/leat-tools/minio
-PATH=$GO_VENV/path:$DEPLOYMENT_TOOLS/bin:$MINIO_TOOLS/bin:$PATH:$CONDA_TOOLS/bin
+MINIO_TOOLS=$cache/leat-tools/minio MDBOOK_TOOLS=$cache/leat-tools/mdbook
+PATH=$GO_VENV/path:$DEPLOYMENT_TOOLS/bin:$MINIO_TOOLS/bin:$MDBOOK_TOOLS/bin:$PATH:$CONDA_TOOLS/bin
 
 install_debian_packages() {
   local packages=() node
@@ -66,4 +66,10 @@ install_minio() {
   if [ -x "$MINIO_TOOLS/bin/minio" ]; then return 0; fi
   micromamba create --quiet --yes --prefix "$MINIO_TOOLS" --channel conda-forge minio-server=2025.01.20.14.49.07 ||
     echo 'could not install MinIO with micromamba'
+}
+
+install_mdbook() {
+  if [ -x "$MDBOOK_TOOLS/bin/mdbook" ]; then return 0; fi
+  micromamba create --quiet --yes --prefix "$MDBOOK_TOOLS" --channel conda-forge mdbook=0.5.2 ||
+    echo 'could not install mdBook with micromamba'
 }

@@ -68,15 +68,11 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo build --profile dist --locked
-      - name: Package
-        run: |
-          packaging/deb --binary target/dist/leat --output dist
-          tar --create --gzip --file "dist/leat-$GITHUB_REF_NAME-$(uname -m)-linux.tar.gz" LICENSE -C target/dist leat
+      - run: packaging/release --output dist
       - uses: actions/upload-artifact@v4
         with:
           name: dist-${{ matrix.runner }}
-          path: dist
+          path: dist/leat*
 
   release:
     needs: [test, advisories, build]

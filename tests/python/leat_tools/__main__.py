@@ -33,6 +33,7 @@ SUBCOMMANDS = {
     "engines": ("engines.runner", "compare SQL results with those of Flink SQL and Kafka Streams"),
     "expressions": ("engines.expressions", "evaluate the SQL expression cases with Flink SQL"),
     "python-page": ("python_page", "run the code of docs/guides/python.md"),
+    "site": ("manual_site", "build the manual as a searchable site with mdBook, and check its links"),
     "openapi": ("openapi.runner", "test the HTTP API against its OpenAPI document with schemathesis"),
     "console": ("console", "lint the web console, and test it in headless Chromium"),
     "deployment": ("deployment.launcher", "validate the Helm chart and the Compose file, and run them in namespaces"),

@@ -166,12 +166,17 @@ def replace_block(page: Path, name: str, content: str) -> None:
     page.write_text(f"{before}{begin}{content}\n{end}{rest.split(end)[1]}")
 
 
+def without_baseline(saved: dict[str, Any]) -> dict[str, Any]:
+    """The pages compare Leat only with its peers."""
+    return {**saved, "versions": {name: version for name, version in saved["versions"].items() if name != "baseline"}}
+
+
 def write_pages() -> None:
     # Another run may be measuring on the other core.
     with (ROOT / "bench/README.md").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         files = {name: RESULTS / f"{name}.json" for name in SECTIONS}
-        if not (parts := [part(name, json.loads(file.read_text())) for name, file in files.items() if file.exists()]):
+        if not (parts := [part(name, without_baseline(json.loads(file.read_text()))) for name, file in files.items() if file.exists()]):
             raise SystemExit(f"{RESULTS} has no results; measure a section first")
         replace_block(ROOT / "bench/README.md", "results", markdown.body(parts))
         replace_block(ROOT / "README.md", "headline", markdown.headline(parts))
@@ -187,7 +192,7 @@ def positive(text: str) -> int:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--baseline", type=Path, metavar="BINARY", help="an earlier release of `leat`; the page shows the file's name")
+    parser.add_argument("--baseline", type=Path, metavar="BINARY", help="an earlier release of `leat`, which the printed tables compare and the page omits")
     parser.add_argument("--only", choices=SECTIONS, action="extend", nargs="+", metavar="SECTION", help="of %(choices)s")
     parser.add_argument("--query", choices=NAMES, action="extend", nargs="+", metavar="QUERY", help="run only these Nexmark queries")
     parser.add_argument("--systems", choices=SYSTEMS, nargs="+", help="run only these brokers; `nexmark` then runs without Flink")

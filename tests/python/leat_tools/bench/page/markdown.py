@@ -1,5 +1,6 @@
 """Renders the sections' tables as the results in bench/README.md, and as the headline of README.md."""
 
+import math
 import statistics
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
@@ -8,6 +9,12 @@ from typing import Any
 
 from .figure import Cell, Figure
 from .tables import Row, Table
+
+# The README has these rows, and the one in which Leat is furthest behind.
+README_ROWS = (
+    "100 partitions, highest rate (records/s)", "produce, synced before every response (MB/s)", "end-to-end latency, p99 (us)",
+    "Nexmark, geometric mean (CPU s per million events)",
+)
 
 
 @dataclass(frozen=True)
@@ -78,9 +85,14 @@ def headline_rows(parts: list[Part]) -> list[tuple[str, Row]]:
 
 
 def headline(parts: list[Part]) -> str:
-    parts = [part for part in parts if headline_rows([part])]
-    dates = " and ".join(sorted({part.saved["date"] for part in parts}))
-    rows = ([row.headline, peer, *map(without_range, (row.first, row.second, row.ratio))] for peer, row in headline_rows(parts))
+    def times_better(entry: tuple[str, Row]) -> float:
+        return times.value if isinstance(times := entry[1].ratio, Figure) else math.inf
+
+    candidates = headline_rows(parts)
+    shown = [entry for title in README_ROWS for entry in candidates if entry[1].headline == title] + [min(candidates, key=times_better)]
+    parts = [part for part in parts if any(entry in shown for entry in headline_rows([part]))]
+    dates = ", ".join(sorted({part.saved["date"] for part in parts}))
+    rows = ([row.headline, peer, *map(without_range, (row.first, row.second, row.ratio))] for peer, row in shown)
     intro = paragraph(f"Measured on {dates}: {machines(parts)}. Below 1, Leat is behind.")
     return f"{intro}\n\n{grid(['', 'peer', 'its figure', 'Leat', 'times better'], rows)}"
 
