@@ -1,10 +1,28 @@
-//! Reads the commands of docs/guides/cluster.md.
+//! Reads the commands of docs/guides/cluster.md and docs/guides/recovery.md.
 
 use std::fs;
 use std::sync::LazyLock;
 
-static PAGE: LazyLock<String> =
-    LazyLock::new(|| fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides/cluster.md")).unwrap());
+static PAGES: LazyLock<[String; 2]> = LazyLock::new(|| ["cluster.md", "recovery.md"].map(read));
+
+/// Sections of recovery.md that these tests do not follow. Most need damage, a store or Kubernetes.
+const NOT_FOLLOWED: [&str; 11] = [
+    "Replace a broker under a new id",
+    "A disk is full",
+    "A log is damaged",
+    "A pipeline has stopped",
+    "Restore a cluster",
+    "Restore a topic",
+    "Restore copies of disks",
+    "After records were lost",
+    "Connectors after a restore",
+    "Stray partitions",
+    "On Kubernetes",
+];
+
+fn read(page: &str) -> String {
+    fs::read_to_string(format!("{}/../docs/guides/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+}
 
 /// A command in a code block, without its comment.
 #[derive(Clone, Debug)]
@@ -16,7 +34,8 @@ pub(super) struct Step {
 
 /// Each heading with the text below it.
 pub(super) fn sections() -> impl Iterator<Item = (&'static str, &'static str)> {
-    PAGE.split("\n## ").map(|section| section.split_once('\n').unwrap())
+    let sections = PAGES.iter().flat_map(|page| page.split("\n## "));
+    sections.map(|section| section.split_once('\n').unwrap()).filter(|(name, _)| !NOT_FOLLOWED.contains(name))
 }
 
 fn text(heading: &str) -> &'static str {
