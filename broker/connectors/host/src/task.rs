@@ -1,5 +1,7 @@
 //! A task: cleans up after its dropped tables, and runs its driver until its assignment changes.
 
+use std::cell::RefCell;
+use std::collections::HashSet;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +50,8 @@ pub(crate) struct Task {
     pub(crate) account: Arc<Account>,
     /// Of the dropped tables, whose errors do not concern the others.
     cleanup_status: Arc<TaskStatus>,
+    /// See [`connectors::evolution::switch_readers`].
+    switched: RefCell<HashSet<(Uuid, u64, u32)>>,
     dialer: Dialer,
 }
 
@@ -68,6 +72,7 @@ impl Task {
             // Its buffers are bounded, so it waits for memory and is never cancelled to free some.
             account: pipelines.memory.script(),
             cleanup_status: pipelines.connectors.statuses.register(),
+            switched: RefCell::default(),
             dialer: Dialer::new(&pipelines.server.config()),
         }
     }
@@ -176,6 +181,12 @@ impl Task {
             Direction::Sink(driver) => sink::run(self, driver, live[0], &tables[0], log, changed(changes)).await?,
             Direction::Source(driver) => {
                 let gate = gate.insert(source::gate(self, driver, &live, log)?);
+                for connector in &live {
+                    let topic = connector.topic_id();
+                    connectors::evolution::switch_readers(&self.server, topic, &self.switched)
+                        .await
+                        .map_err(unavailable)?;
+                }
                 let mut output = Output::new(self, &live, log, gate)?;
                 tokio::select! {
                     result = driver.run(self.context(), &tables, &mut output) => result?,

@@ -99,6 +99,7 @@ pub async fn handle_punctuation(pipelines: &Pipelines, request: &Punctuation) ->
             control @ (Control::Advance(_)
             | Control::Barrier(_)
             | Control::CutBarrier { .. }
+            | Control::Switch(_)
             | Control::LossAccepted { .. }),
         ))) => punctuate(server, group, &control).await.map(i64::cast_unsigned),
         Some(Ok(Some(Control::SourcePartitions(entry)))) => {

@@ -72,6 +72,10 @@ impl Readers {
         Ok(readers)
     }
 
+    pub(super) fn has_migrations(&self) -> bool {
+        !self.migrations.is_empty()
+    }
+
     pub(super) fn followed_by(mut self, further_records: Vec<Record>) -> Readers {
         self.further_records.extend(further_records);
         self
@@ -385,6 +389,8 @@ pub(super) fn affected<'a>(
         }
         (Ok(_), Ok(_)) if let Some(input) = old.definition().and_then(Definition::sink_input) => {
             Some(input) != new.definition().and_then(Definition::sink_input)
+                || old.definition().map(Definition::physical_columns)
+                    != new.definition().map(Definition::physical_columns)
         }
         (Ok(old), Ok(new)) => old != new,
     };

@@ -18,7 +18,7 @@ use crate::terminal::table::{Table, TableOptions, number};
 This is the last resort. Without --execute, the command only shows the
 partitions of a stopped broker. Run it on every surviving broker, then execute
 it on the one with the highest EPOCH, and among those the highest END.
-docs/guides/cluster.md explains what is lost and what to do next.
+docs/guides/recovery.md explains what is lost and what to do next.
 
 --restored does not create a cluster. Use it after restoring a disk snapshot,
 which the broker cannot always distinguish from the original.

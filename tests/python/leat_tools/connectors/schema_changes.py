@@ -88,6 +88,56 @@ def test_rows_that_have_failed_are_retracted_after_their_type_is_wider(rig: Rig)
     db.wait_rows("TABLE o", [])
 
 
+def test_a_paused_pipeline_reads_its_backlog_with_the_new_columns(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n int", "VALUES (1, 1)")
+    source.read("t", options=", 'schema.change.behavior'='evolve'")
+    db.execute("CREATE TABLE o (LIKE t INCLUDING ALL)")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT * FROM t")
+    db.wait_rows("TABLE o", [(1, 1)])
+    for migration, is_followed in (
+        ("ALTER id TYPE bigint, ALTER n TYPE bigint", lambda: "BIGINT" in str(leat.sql("DESCRIBE t"))),
+        ("ADD note text DEFAULT 'a'", lambda: "note" in str(leat.sql("DESCRIBE t")) or "cannot follow" in str(leat.connectors()["t"])),
+    ):
+        leat.sql("PAUSE INSERT_o_1")
+        db.execute(f"ALTER TABLE o {migration.replace('DEFAULT', '--')}\n; ALTER TABLE t {migration}")
+        wait_until("the source has reacted", is_followed)
+        db.execute(f"UPDATE t SET n = n + {2**40}; INSERT INTO t SELECT max(id) + {2**40} FROM t")
+        leat.wait_rows("SELECT id, n FROM t ORDER BY id", db.execute("SELECT id, n FROM t ORDER BY id"))
+        leat.sql("RESUME INSERT_o_1")
+        db.wait_rows("TABLE o ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
+
+
+def test_each_kind_of_wider_type_reaches_the_targets(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    cases = {
+        "decimal_key": ("id numeric(5, 0) PRIMARY KEY, v int", "id TYPE numeric(12, 0)", "1e10, 1"),
+        "double": ("id int PRIMARY KEY, v real", "v TYPE double precision", "2, 0.123456789012"),
+    }
+    for name, (columns, _, _) in cases.items():
+        source.create(f"t_{name}", columns, "VALUES (1, 1)")
+        source.read(f"t_{name}")
+        db.execute(f"CREATE TABLE o_{name} ({columns}); CREATE TABLE d_{name} ({columns})")
+        leat.sql(sink(f"o_{name}", f"o_{name}") + sink(f"d_{name} FROM t_{name}", f"d_{name}") + f"INSERT INTO o_{name} SELECT * FROM t_{name}")
+    db.execute("".join(
+        f"ALTER TABLE o_{name} ALTER {change}; ALTER TABLE d_{name} ALTER {change}; ALTER TABLE t_{name} ALTER {change}; INSERT INTO t_{name} VALUES ({row});"
+        for name, (_, change, row) in cases.items()))
+    for name in cases:
+        for target in "od":
+            db.wait_rows(f"TABLE {target}_{name} ORDER BY 1", db.execute(f"TABLE t_{name} ORDER BY 1"))
+
+
+def test_an_integer_can_become_a_decimal_but_a_real_key_no_double(rig: Rig) -> None:
+    source, db = Source(rig), rig.db
+    source.create("t", "id int PRIMARY KEY, v int", "VALUES (1, 1)")
+    source.create("r", "id real PRIMARY KEY", "VALUES (0.3)")
+    source.read("t")
+    source.read("r")
+    db.execute("ALTER TABLE t ALTER v TYPE numeric(12, 2); UPDATE t SET v = 1.5; ALTER TABLE r ALTER id TYPE double precision")
+    source.agree("t", query="SELECT id, (v * 10)::int FROM {}")
+    source.fails("r", "create it again")
+
+
 def test_declared_types_stay_until_their_own_column_changes(rig: Rig) -> None:
     source, db, leat = Source(rig), rig.db, rig.leat
     for name, options in ("t", ""), ("fixed", ", 'schema.change.behavior'='ignore'"):

@@ -236,9 +236,9 @@ def test_a_newer_schema_of_an_undeclared_topic_adds_its_columns(rig: Rig) -> Non
     sink.verify([(1, None), (2, 2)])
     with sink.paused():
         produce_avro(leat, a=3, b=3, c=3)
-        produce_avro(leat, a=4, b=4, c=4, d=4)
-    # Rows that are read with a newer schema get its defaults.
-    sink.verify([(1, None, None, None), (2, 2, None, None), (3, 3, 3, 0), (4, 4, 4, 4)])
+        produce_avro(leat, a=4, d=4)
+    # The columns are a, b, d and c. The version with most of them is the reader schema, and gives its defaults.
+    sink.verify([(1, None, None, None), (2, 2, None, None), (3, 3, None, 3), (4, 0, 4, 0)])
     assert not leat.connectors()["lake"]["warnings"]
 
 

@@ -10,7 +10,7 @@ use leat_client::{ConsumerRecord, Start, TopicPartition};
 use leat_connector_api::{Change, Error, Position, Reporter, Result, SinkInput, Table};
 use leat_metadata::SQL_REVISION_LEVEL;
 use leat_sql_runtime::account::Reservation;
-use leat_sql_runtime::connectors::evolution::Evolution;
+use leat_sql_runtime::connectors::evolution::{Evolution, Outcome};
 use leat_state::Backend;
 
 use super::cut::Cuts;
@@ -230,8 +230,9 @@ impl<'a> Input<'a> {
         let Some(id) = self.decoder.newer_schema(&server.image(), &self.records) else { return };
         let reason = loop {
             match self.task.pipelines.connectors.evolutions.request(&server.image(), connector, Evolution::Schema(id)) {
-                Some(reason) => break reason,
-                None => tokio::time::sleep(EVOLUTION_INTERVAL).await,
+                Outcome::Done => return,
+                Outcome::Refused(reason) => break reason,
+                Outcome::Pending => tokio::time::sleep(EVOLUTION_INTERVAL).await,
             }
         };
         let warning = format!("its input has records with the newer schema {id}, whose new fields it omits: {reason}");

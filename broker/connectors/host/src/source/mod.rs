@@ -13,7 +13,7 @@ use leat_connector_api::{Column, Record, Result, Source, SourceOutput};
 use leat_metadata::{Connector, SQL_REVISION_LEVEL};
 use leat_node::clock::timestamp_ms;
 use leat_sql_runtime::boundary::Gate;
-use leat_sql_runtime::connectors::evolution::Evolution;
+use leat_sql_runtime::connectors::evolution::{Evolution, Outcome};
 use leat_storage::GroupId;
 use tokio::time::Instant;
 
@@ -235,7 +235,11 @@ impl SourceOutput for Output<'_, '_> {
 
     fn evolve(&self, table: usize, columns: Vec<Column>) -> Option<String> {
         let (evolutions, image) = (&self.task.pipelines.connectors.evolutions, self.task.server.image());
-        evolutions.request(&image, self.targets[table].connector, Evolution::Columns(columns))
+        match evolutions.request(&image, self.targets[table].connector, Evolution::Columns(columns)) {
+            Outcome::Pending => None,
+            Outcome::Done => Some("a later statement has removed them".to_owned()),
+            Outcome::Refused(reason) => Some(reason),
+        }
     }
 
     fn reader_of(&self, table: usize, column: &str) -> Option<String> {

@@ -1,14 +1,20 @@
 //! The requests of this broker's tasks to give their tables other columns. A task restarts when its table is replaced,
 //! so another thread runs the statement.
 
-use std::collections::HashMap;
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use leat_connector_api::Column;
-use leat_metadata::{Connector, Image};
+use leat_metadata::{Connector, Image, SQL_REVISION_LEVEL};
+use leat_node::server::Server;
+use leat_pipeline::operator::{Control, Switch};
 use leat_protocol::Uuid;
+use leat_storage::GroupId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+
+use crate::punctuate;
 
 /// A refused request is tried again after this long, while its task runs on.
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
@@ -19,6 +25,15 @@ pub enum Evolution {
     Columns(Vec<Column>),
     /// A sink's input has records with this schema.
     Schema(i32),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    /// The task must wait for its restart, and ask again.
+    Pending,
+    /// The table was replaced for this request before the task started.
+    Done,
+    Refused(String),
 }
 
 #[derive(Debug)]
@@ -37,8 +52,7 @@ pub struct Evolutions {
 }
 
 impl Evolutions {
-    /// Returns why the table stays as it is; `None` while the task must wait for its restart, and ask again.
-    pub fn request(&self, image: &Image, connector: &Connector, evolution: Evolution) -> Option<String> {
+    pub fn request(&self, image: &Image, connector: &Connector, evolution: Evolution) -> Outcome {
         let mut all = self.requests.lock();
         all.retain(|id, _| image.connector_by_id(*id).is_some());
         let requests = all.entry(connector.id()).or_default();
@@ -49,17 +63,17 @@ impl Evolutions {
         let Some(request) = requests.iter_mut().find(|it| it.evolution == evolution) else {
             requests.push(Request { connector: connector.clone(), evolution, is_pending: true, outcome: None });
             self.added.notify_one();
-            return None;
+            return Outcome::Pending;
         };
-        match request.outcome.as_ref()? {
-            (Ok(()), _) => (request.connector.version != connector.version)
-                .then(|| "it was replaced, and still lacks these columns".to_owned()),
-            (Err(reason), at) => {
+        match &request.outcome {
+            Some((Ok(()), _)) if request.connector.version != connector.version => Outcome::Done,
+            None | Some((Ok(()), _)) => Outcome::Pending,
+            Some((Err(reason), at)) => {
                 if at.elapsed() > RETRY_INTERVAL {
                     request.is_pending = true;
                     self.added.notify_one();
                 }
-                Some(reason.clone())
+                Outcome::Refused(reason.clone())
             }
         }
     }
@@ -86,4 +100,28 @@ impl Evolutions {
             None => drop(requests.remove(index)),
         }
     }
+}
+
+/// Ends the earlier generations of the pipelines that read a topic, except for those that are `switched` already. A
+/// paused pipeline would otherwise read the records that follow with its old columns.
+pub async fn switch_readers(
+    server: &Server,
+    topic_id: Uuid,
+    switched: &RefCell<HashSet<(Uuid, u64, u32)>>,
+) -> Result<(), crate::Error> {
+    let image = server.image();
+    let partition_count = image.topic_by_id(topic_id).map_or(0, |it| it.partition_count());
+    let readers =
+        image.statements().filter(|it| it.topics.as_ref().is_some_and(|it| it.inputs().any(|id| id == topic_id)));
+    for reader in readers.filter(|it| !it.previous_generations.is_empty() && image.level() >= SQL_REVISION_LEVEL) {
+        let switch = Switch { pipeline: reader.number, generation: reader.previous_generations.len() as u32 };
+        let id = (topic_id, switch.pipeline, switch.generation);
+        if !switched.borrow().contains(&id) {
+            for partition in 0..partition_count {
+                punctuate(server, GroupId { topic_id, partition }, &Control::Switch(switch)).await?;
+            }
+            switched.borrow_mut().insert(id);
+        }
+    }
+    Ok(())
 }

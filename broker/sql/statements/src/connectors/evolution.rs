@@ -56,12 +56,15 @@ async fn evolve(pipelines: &Pipelines, connector: &Connector, evolution: Evoluti
     // The sinks come first, since the source's snapshot fills their columns.
     for (sink, text) in sink_statements(pipelines, &catalog, (&entry.statement, &text), (&old, &columns))? {
         let Some(connector) = image.connector(&sink.name) else { continue };
-        boxed(replace(pipelines, connector, &sink, &text)).await.map_err(|reason| {
-            match is_current(&pipelines.server.image(), connector) {
-                true => conflict(format!("the sink {} cannot follow: {}", sink.name, reason.message)),
-                false => Failure::new(ErrorKind::Retriable, reason.message),
-            }
-        })?;
+        let Err(reason) = boxed(replace(pipelines, connector, &sink, &text)).await else { continue };
+        if !is_current(&pipelines.server.image(), connector) {
+            return Err(Failure::new(ErrorKind::Retriable, reason.message));
+        }
+        // Its pipeline rejects a value that does not fit, but would omit a column without a sign.
+        if columns.len() > old.len() {
+            return Err(conflict(format!("the sink {} cannot follow: {}", sink.name, reason.message)));
+        }
+        tracing::warn!(connector = %sink.name, %reason, "a sink keeps types that are narrower than its source's");
     }
     replace(pipelines, connector, &entry.statement, &text).await
 }
@@ -107,9 +110,14 @@ fn sink_statements(
         let entry = entry.filter(|_| !writers.is_empty() && super::has_own_topic(&image, sink));
         let Some((entry, definition)) = entry.and_then(|it| Some((it, it.definition()?))) else { continue };
         let (before, key) = definition.physical_columns();
-        let widened =
-            |column| old.iter().zip(new).find(|(old, _)| *old == column).map_or(column, |(_, new)| new).clone();
-        let mut columns = Vec::from_iter(before.iter().map(widened));
+        let keeps_scale = definition.connector_kind().is_some_and(|it| it.evolves_target);
+        let widened = |(index, column): (usize, &(String, LogicalType))| {
+            let wider = old.iter().zip(new).find(|(old, _)| *old == column).map(|(_, new)| new);
+            let is_fixed = keeps_scale || key.contains(&index);
+            let fits = |new: &LogicalType| !is_fixed || new.data_type().stored() == column.1.data_type().stored();
+            wider.filter(|it| fits(&it.1)).unwrap_or(column).clone()
+        };
+        let mut columns = Vec::from_iter(before.iter().enumerate().map(widened));
         if writers.iter().any(|&it| after.by_number(it).is_some_and(|it| it.recompiled_plan().is_err())) {
             let is_missing = |added: &&(String, _)| before.iter().all(|it| !it.0.eq_ignore_ascii_case(&added.0));
             columns.extend(new.iter().skip(old.len()).filter(is_missing).cloned());

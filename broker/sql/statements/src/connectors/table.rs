@@ -20,7 +20,7 @@ use super::options::{OptionChange, redacted};
 use super::{conflict, connection, control, require, topics};
 use crate::authorization::SqlAuthorizer;
 use crate::define::check_definition;
-use crate::stored::{StoredStatement, store_all, to_record};
+use crate::stored::{StoredStatement, commit_all, store_all, to_record};
 use crate::{Event, EventSender, Failure, ScriptError, boxed};
 
 /// How long a driver can take to check the other system.
@@ -77,7 +77,10 @@ pub(crate) async fn create(
         connector.details = table.details.to_vec();
         boxed(topics::create_and_store(pipelines, out.caller(), &definition, stored.record(name), connector)).await?;
     }
-    control::report_start(pipelines, name, warnings, out).await?;
+    // The task may wait for the replacement of another table, which comes next.
+    if out.evolved.is_none() {
+        control::report_start(pipelines, name, warnings, out).await?;
+    }
     let verb = if driver.descriptor().is_source() { "writes" } else { "reads" };
     let outcome = if replaces { "replaced" } else { "created" };
     let topic = definition.sink_input().map_or(name, |input| &input.source.topic);
@@ -123,11 +126,25 @@ async fn replace(
             let message =
                 format!("Delivered rows keep their old columns. With a key, RESUME {name} RESYNC writes them again.");
             notices.push(Notice::warning(Code::ExistingData, message));
+        } else if new.connector_role() == Some(Role::TableSink) && super::input::has_same_names(old, new) {
+            let message = format!(
+                "A row that did not fit the old types is written when it next changes. To write all rows now, TERMINATE \
+                 the pipeline, and INSERT INTO {name} again."
+            );
+            notices.push(Notice::new(Code::ExistingData, message));
         }
     }
     let (record, readers) = check_definition(pipelines, stored, new, true).await?;
     let record = StatementStored { connector: Some(Box::new(connector)), ..record };
-    readers.followed_by(resync).replace_with(pipelines, vec![record], notices, out).await
+    // A pipeline reads the snapshot with its old columns until its migration is complete.
+    let repeats_snapshot = !resync.is_empty() && readers.has_migrations();
+    readers.followed_by(resync).replace_with(pipelines, vec![record], notices, out).await?;
+    let current =
+        server.image().connector(name).filter(|it| repeats_snapshot && it.state() == ConnectorState::Running).cloned();
+    match current {
+        Some(connector) => Ok(commit_all(server, connectors::resume_records(server, &connector, true)).await?),
+        None => Ok(()),
+    }
 }
 
 /// What prevents `new` from continuing with the topic of `old`.
@@ -137,7 +154,7 @@ pub(super) fn incompatible_part(old: &Definition, new: &Definition, can_widen: b
     // The text of a key must stay the same.
     let is_same_key = |(&old, &new): (&usize, &usize)| {
         let ((old_name, old), (name, new)) = (&old_columns[old], &columns[new]);
-        old_name == name && follows(old, new) && old.data_type().stored() == new.data_type().stored()
+        old_name == name && (old == new || (follows(old, new) && new.has_text_of(old)))
     };
     if old_key.len() != key.len() || !old_key.iter().zip(&key).all(is_same_key) {
         return Some("primary key".to_owned());

@@ -13,11 +13,15 @@ use leat_values::value::Type;
 use super::declaration::{self, key_column};
 use super::sample::{self, SAMPLE_BYTES, Schema};
 use super::{Context, undeclared};
-use crate::Failure;
 use crate::schemas::{self, CallerSubjects};
+use crate::{Failure, boxed};
+use leat_values::logical::LogicalType;
 
 /// How long a declaration with columns waits for a sample.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How many versions of a subject a sink follows at once.
+const VERSIONS_MAX: usize = 100;
 
 /// The record types of the topic that a statement declares. A topic that cannot be sampled has only
 /// those of its subjects.
@@ -77,7 +81,8 @@ pub(super) async fn declare(
     let [keys, values] = &sample.registered;
     let Some(value_format) = format("value", values)? else { return Ok(None) };
     let key_format = format("key", keys)?;
-    let with_key = |key_format: &'static str| with_columns(cx, topic, [key_format, value_format], sample, &subjects);
+    let with_key =
+        |key_format: &'static str| with_columns(cx, (topic, None), [key_format, value_format], sample, &subjects);
     let (statement, source, types) = match with_key(key_format.unwrap_or("KAFKA")).await {
         // The fields of the key may have the names of the value's.
         Err(_) if key_format.is_some() => with_key("NONE").await?,
@@ -94,7 +99,14 @@ pub(super) async fn declare(
         };
         format!("{}{role}", sql::column_text(&column.name, &column.logical_type))
     });
-    let columns: Vec<String> = key_column(&source, sample, &fields).into_iter().chain(declared).collect();
+    let mut columns: Vec<String> = key_column(&source, sample, &fields).into_iter().chain(declared).collect();
+    let mut names = Vec::from_iter(fields.iter().map(|it| it.0.to_lowercase()));
+    for (name, data_type) in boxed(earlier_columns(cx, topic, value_format, sample, &subjects)).await? {
+        if !names.contains(&name.to_lowercase()) {
+            columns.push(sql::column_text(&name, &data_type));
+            names.push(name.to_lowercase());
+        }
+    }
     let is_time = |it: Type| it.is_timestamp() || it == Type::Date;
     let fields =
         Vec::from_iter(fields.into_iter().filter(|it| is_time(it.1.data_type()) && !types.is_partial(&source, &it.0)));
@@ -104,17 +116,45 @@ pub(super) async fn declare(
     declaration::parse(&define.text_with(&columns, &options)).map(|statement| Some((statement, types)))
 }
 
-async fn with_columns(
+/// For a sink that follows the registry: the fields of the versions since its own, and its own. Its unread records can
+/// have those, although the latest version lacks them.
+async fn earlier_columns(
     cx: Context<'_>,
     topic: &str,
+    value_format: &str,
+    sample: &Schema,
+    subjects: &CallerSubjects<'_>,
+) -> Result<Vec<(String, LogicalType)>, Failure> {
+    let (image, mut columns) = (cx.server().image(), Vec::new());
+    let catalog = cx.pipelines.catalog(&image);
+    let sink = cx.out.evolved.as_ref().and_then(|it| catalog.definitions.get(&it.name));
+    let Some(input) = sink.and_then(Definition::sink_input).map(|it| &it.source) else { return Ok(columns) };
+    let own = input.schemas.value.reader.as_ref().and_then(|it| it.id);
+    let versions = image.schemas().subject(&format!("{topic}-value")).map_or(&[][..], |it| &it.versions[..]);
+    for version in versions.iter().rev().take_while(|it| Some(it.id) != own).skip(1).take(VERSIONS_MAX) {
+        let (_, source, _) =
+            with_columns(cx, (topic, Some(version.id)), ["NONE", value_format], sample, subjects).await?;
+        columns.extend(source.columns.into_iter().map(|it| (it.name, it.logical_type)));
+    }
+    let is_value =
+        |name: &str| input.columns.iter().any(|it| it.name == name && matches!(it.origin, ColumnOrigin::Value(_)));
+    columns.extend(sink.iter().flat_map(|it| it.physical_columns().0).filter(|it| is_value(&it.0)));
+    Ok(columns)
+}
+
+/// The columns are those of the value's schema with this id, or else of the latest.
+async fn with_columns(
+    cx: Context<'_>,
+    (topic, schema_id): (&str, Option<i32>),
     [key_format, value_format]: [&str; 2],
     sample: &Schema,
     subjects: &CallerSubjects<'_>,
 ) -> Result<(Statement, Definition, RecordTypes), Failure> {
     let bare = declaration::parse(&format!(
         "CREATE STREAM {} WITH (kafka_topic='{topic}', dialect='standard', key_format='{key_format}', \
-         value_format='{value_format}')",
-        sql::quote_identifier(topic)
+         value_format='{value_format}'{})",
+        sql::quote_identifier(topic),
+        schema_id.map_or_else(String::new, |id| format!(", value_schema_id={id}"))
     ))?;
     let source = RecordTypes::source_of(&bare, &Session::from_settings(cx.settings.clone()));
     let types = source.map(|source| RecordTypes::new(&source, &sample.registered, subjects)).unwrap_or_default();

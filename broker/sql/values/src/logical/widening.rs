@@ -3,6 +3,11 @@
 use super::LogicalType;
 
 impl LogicalType {
+    /// Whether a value of a narrower type has the same JSON text in this one, as a key must.
+    pub fn has_text_of(&self, old: &LogicalType) -> bool {
+        *old != LogicalType::Float && self.data_type().stored() == old.data_type().stored()
+    }
+
     /// Whether it reads all JSON values of another type, and more.
     pub fn is_wider_than(&self, old: &LogicalType) -> bool {
         match (self, old) {
@@ -16,6 +21,9 @@ impl LogicalType {
                 scale >= old_scale && precision.saturating_sub(*scale) >= old_precision.saturating_sub(*old_scale)
             }
             (LogicalType::Double, LogicalType::Float) => true,
+            (LogicalType::Decimal(precision, scale), _) => {
+                old.integer_range().is_some_and(|(_, max)| max.ilog10() < precision.saturating_sub(*scale).into())
+            }
             _ => {
                 let ranges = self.integer_range().zip(old.integer_range());
                 ranges.is_some_and(|(new, old)| new.0 <= old.0 && new.1 >= old.1)

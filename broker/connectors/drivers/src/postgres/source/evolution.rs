@@ -41,8 +41,7 @@ pub(super) fn check(task: &Task<'_>, index: usize, capture: &Capture) -> Result<
         let Some(wider) = changed.map(Attribute::logical_type).filter(|it| it.is_wider_than(&column.data_type)) else {
             continue;
         };
-        if !table.primary_key.contains(&position) || wider.data_type().stored() == column.data_type.data_type().stored()
-        {
+        if !table.primary_key.contains(&position) || wider.has_text_of(&column.data_type) {
             column.data_type = wider;
         }
     }

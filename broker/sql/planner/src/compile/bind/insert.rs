@@ -198,6 +198,14 @@ fn match_columns(
         {
             value = crate::compile::postgresql::cast(value, &to.clone().into(), false, rules, at, context)?;
         }
+        // Without a cast, a key stays the same key while a source and its sink are widened one after the other.
+        if let (Type::Decimal(precision, scale), Type::Decimal(wider, same)) = (&value.data_type, to)
+            && target.connector.is_some()
+            && wider >= precision
+            && same == scale
+        {
+            return Ok(value.expr);
+        }
         convert(value, to, at, context)
     };
     if columns.is_empty() && !session.rules(target.dialect).inserts_by_position {
