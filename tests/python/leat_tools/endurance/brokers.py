@@ -54,6 +54,8 @@ class Brokers(Cluster):
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:admin", "leat.bootstrap.user": f"admin:{PASSWORD}",
         })
+        self.lake = root / "lake"
+        self.lake.mkdir()
         self.old, self.new, self.common_settings = old, new, self.settings
         self._lock, self._is_closed = threading.Lock(), False
         self.upgraded: set[int] = set()
@@ -71,7 +73,7 @@ class Brokers(Cluster):
         if node in self.upgraded:
             self.binary, self.settings = self.new, {
                 **self.common_settings, **LONG_TIMEOUTS, "leat.connector.allowed.hosts": "127.0.0.1",
-                "leat.postgres.listen": f"127.0.0.1:{self.postgres_ports[node]}",
+                "leat.postgres.listen": f"127.0.0.1:{self.postgres_ports[node]}", "leat.iceberg.url": self.lake,
             }
         with self._lock:
             if self._is_closed:

@@ -1,4 +1,4 @@
-"""Connectors: a PostgreSQL table that is mirrored through Leat, and sinks of `events` to PostgreSQL and to a webhook."""
+"""Connectors: a PostgreSQL table that is copied to another and to an Iceberg table, and sinks of `events` to PostgreSQL and to a webhook."""
 
 import json
 import threading
@@ -6,14 +6,19 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from queue import SimpleQueue
 
+import duckdb
+
 from ..connectors.servers import Database
+from ..iceberg import duck
 from ..ports import free_port
 from .brokers import Brokers
-from .model import Delivery, changes, table
+from .model import Delivery, changes, expect, table
 from .transactions import Events
 from .workload import Workload, eventually
 
-CONNECTORS = ("accounts", "mirror", "ledger", "webhook")
+CONNECTORS = ("accounts", "mirror", "ledger", "webhook", "lake")
+# Snapshots and files expire within the run.
+LAKE_OPTIONS = "'commit-interval'='2 s', 'snapshot.num-retained.max'='10', 'file.delete-delay'='30 s'"
 
 
 class Mirror(Workload):
@@ -30,6 +35,16 @@ class Mirror(Workload):
         self.declare("CREATE TABLE accounts USING CONNECTION shop WITH ('connector'='postgres-cdc', 'table-name'='accounts')", "admin")
         self.declare("CREATE TABLE mirror USING CONNECTION shop WITH ('connector'='jdbc', 'table-name'='mirror')", "admin")
         self.declare("INSERT INTO mirror SELECT id, amount FROM accounts", "admin")
+        self.declare(f"CREATE TABLE lake FROM accounts WITH ('connector'='iceberg', {LAKE_OPTIONS})", "admin")
+        self.duckdb = duck.connect()
+
+    def lake(self) -> dict[int, int]:
+        try:
+            rows = self.duckdb.execute("SELECT id, amount FROM iceberg_scan(?)", [str(self.brokers.lake / "default/lake")]).fetchall()
+        except duckdb.IOException as error:
+            raise OSError(error) from error
+        expect("the number of rows in the Iceberg table", len(rows), len(dict(rows)))
+        return dict(rows)
 
     def connect(self) -> None:
         self.session = self.clients.enter_context(self.database.connect())
@@ -44,6 +59,7 @@ class Mirror(Workload):
         self.steps += 1
         if self.steps % 3 == 0 or self.stopping.is_set():
             eventually("the mirror", lambda: dict(self.session.execute("SELECT id, amount FROM mirror").fetchall()), table(self.steps))
+            eventually("the Iceberg table", self.lake, table(self.steps))
             self.checked()
 
 

@@ -45,7 +45,7 @@ class Resources(Workload):
             sample[f"broker {node} threads"] = len(os.listdir(f"/proc/{server.pid}/task"))
             sample[f"broker {node} metric lines"] = brokers.http("GET", "/metrics", node=node).count("\n")
         for name, directories in (
-            ("disk", [server.data_dir for server in brokers.servers.values()]), ("store", [self.bucket]),
+            ("disk", [server.data_dir for server in brokers.servers.values()]), ("store", [self.bucket]), ("lake", [brokers.lake]),
             ("metadata", [brokers.servers[LONG_LIVED[0]].data_dir / "__cluster_metadata-0"]),
         ):
             sizes = file_sizes(directories)

@@ -13,6 +13,7 @@ import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+from ..cluster import Cluster
 from ..connectors.proxy import Proxy
 from ..connectors.servers import Database, Postgres
 from ..leat import require_binary
@@ -28,6 +29,7 @@ from .churn import Tenants
 from .connectors import Ledger, Mirror, Webhook
 from .groups import Group, Member
 from .logs import Logs
+from .mirror import Mirrored
 from .model import Delivery, amount
 from .pipelines import WINDOW_IDS, Totals, pipelines
 from .postgres import Dashboard, Upserts
@@ -47,6 +49,7 @@ class Scenario:
         self.database, store = Database(Postgres(stack)), stack.enter_context(closing(Proxy(store_port)))
         self.brokers = brokers = Brokers(root, old, require_binary(), store.port)
         stack.enter_context(brokers)
+        self.mirrored = Mirrored("mirrored", brokers, stack.enter_context(Cluster(root / "source", 1, binary=old)))
         self.actions = Actions(brokers, store, self.database, supervisor.seed, self.report)
         self.events, self.readings, self.backups = Events("events", brokers), Evolving("readings", brokers), Backups(brokers, store_port)
 
@@ -93,7 +96,8 @@ class Scenario:
         self.actions.pipelines += (added := pipelines(events, "new", first, "triple(amount)"))
         self.supervisor.start(
             *added, Dashboard("dashboard", events, first), Upserts("upserts", brokers),
-            Mirror(brokers, self.database), Ledger(events, first, self.database), Webhook(events, first))
+            Mirror(brokers, self.database), Ledger(events, first, self.database), Webhook(events, first),
+            self.mirrored, Reader(brokers, "mirrored", Delivery(), lambda: self.mirrored.end))
         self.wait_for_checks("the new features run")
 
     def wait_for_checks(self, message: str) -> None:
@@ -125,7 +129,7 @@ class Scenario:
         marked = time.strftime("%Y%m%dT%H%M%S", time.gmtime(time.time() + 1))
         wait_until("another restore point", lambda: self.backups.verified > marked, STALL_TIMEOUT_S)
         point = self.backups.verified
-        supervisor.stop(self.events, self.readings)
+        supervisor.stop(self.events, self.readings, self.mirrored)
         supervisor.stop(*supervisor.intact())
         self.actions.remove_kept_logs()
         supervisor.guard("health", self.check_health)
