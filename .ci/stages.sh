@@ -190,18 +190,20 @@ stage_client_features() {
 
 stage_codecs() { cargo test --locked -p leat-tests --features kafka-protocol --test kafka_protocol; }
 
-# Builds the client example of README.md as users do who depend on leat-client by git URL.
+# Builds the programs of README.md and of the Rust guide as users do who depend on leat-client by git URL.
 stage_external_crate() {
-  local clone=$CI_WORK/external/leat example
+  local clone=$CI_WORK/external/leat page
   git clone --quiet . "$clone"
   cargo package --locked -p leat-protocol -p leat-cluster-api -p leat-http-client -p leat-json -p leat-schema -p leat-security -p leat-client --no-verify --allow-dirty --quiet
-  example=$(awk '/^```/ { inside = /rust/; next } inside' README.md)
   cargo new --quiet --vcs none "$CI_WORK/external/program"
   cd "$CI_WORK/external/program" || return
   cargo add --quiet leat-client --git "file://$clone"
   cargo add --quiet tokio --features full
-  printf '%s\n' "$example" >src/main.rs
-  cargo check --quiet
+  cargo add --quiet serde --features derive
+  for page in README.md docs/guides/rust.md; do
+    awk '/^```/ { inside = /rust/; next } inside' "$clone/$page" >src/main.rs
+    cargo check --quiet
+  done
 }
 
 stage_semver() { python3 -m leat_tools semver; }

@@ -18,6 +18,9 @@ SQL = re.compile(
 # The blocks of these pages are independent. Any other page is one script.
 REFERENCE_PAGES = ("docs/sql", "docs/time.md", "docs/reference/sql", "docs/compatibility/rules.md")
 
+# A page that links to this one continues its script.
+SAMPLE_DATA = "docs/reference/sql/sample-data.md"
+
 # The statements of these pages connect to other systems. The archives of a release test its connectors.
 CONNECTOR_PAGES = ("docs/connectors/", "docs/guides/connectors/")
 
@@ -52,7 +55,10 @@ def scripts(commit: str) -> Iterator[tuple[str, str]]:
             # A file that is not in the repository is a block of the page.
             elif (file := str(PurePosixPath(path).parent / match["file"])) in paths:
                 parts.append((file, git("show", f"{commit}:{file}")))
-        if path.startswith(REFERENCE_PAGES):
+        if "](sample-data.md" in page:
+            sample = [match["block"] for match in SQL.finditer(git("show", f"{commit}:{SAMPLE_DATA}")) if match["block"]]
+            yield path, "".join([*sample, *(text for _, text in parts)])
+        elif path.startswith(REFERENCE_PAGES) and path != SAMPLE_DATA:
             yield from parts
         elif parts:
             yield path, "".join(text for _, text in parts)

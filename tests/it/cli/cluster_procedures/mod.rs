@@ -1,5 +1,5 @@
-//! Runs the procedures of docs/guides/cluster.md as written. Each test follows some sections in order, and
-//! must run all of their commands.
+//! Runs the procedures of docs/guides/cluster.md and recovery.md as written. Each test follows some sections
+//! in order, and must run all of their commands.
 //!
 //! ```text
 //! page        the commands of a section
