@@ -48,8 +48,8 @@ pub trait SourceOutput {
     /// The name of a pipeline that reads a column of a table.
     fn reader_of(&self, table: usize, column: &str) -> Option<String>;
 
-    /// Asks for a table to be replaced by one with these columns. Returns why that is refused; after `None`, the driver
-    /// returns `Ok`.
+    /// Asks for a table to be replaced by one with these columns. Returns why that is refused, or `None` until the
+    /// task restarts with them.
     fn evolve(&self, table: usize, columns: Vec<Column>) -> Option<String>;
 
     /// Begins to replace all rows of a table, and returns whether it may have any. Nothing may be buffered.

@@ -35,6 +35,17 @@ struct ReaderMigration {
     warnings: Vec<Notice>,
 }
 
+impl ReaderMigration {
+    async fn run(&self, pipelines: &Pipelines, out: &EventSender) -> Result<Vec<Notice>, Failure> {
+        let ReaderMigration { reader, settings, plan, resolution, warnings } = self;
+        let stored =
+            StoredStatement { settings, resolution, ..StoredStatement::of(&pipelines.server, &reader.statement) };
+        let delay = boxed(migration::run(pipelines, out.caller(), &stored, (reader, plan), None)).await?;
+        let notice = |warning| Notice::new(Code::ExistingData, format!("{}: {warning}", reader.statement.name));
+        Ok(warnings.iter().map(notice).chain(delay).collect())
+    }
+}
+
 impl Readers {
     /// Checks that all readers can follow the replacement of `old`, and registers their new schemas.
     pub(super) async fn check(
@@ -72,8 +83,17 @@ impl Readers {
         Ok(readers)
     }
 
-    pub(super) fn has_migrations(&self) -> bool {
-        !self.migrations.is_empty()
+    /// Runs the migrations before the replacement is committed. The readers' new columns are null until then.
+    pub(super) async fn migrate_first(
+        mut self,
+        pipelines: &Pipelines,
+        notices: &mut Vec<Notice>,
+        out: &EventSender,
+    ) -> Result<Readers, Failure> {
+        for migration in std::mem::take(&mut self.migrations) {
+            notices.extend(migration.run(pipelines, out).await?);
+        }
+        Ok(self)
     }
 
     pub(super) fn followed_by(mut self, further_records: Vec<Record>) -> Readers {
@@ -98,19 +118,11 @@ impl Readers {
             store_all(pipelines, records.collect()).await?;
         }
         progress::wait_until_switched(pipelines, &names).await;
-        for ReaderMigration { reader, settings, plan, resolution, warnings } in &self.migrations {
-            let stored =
-                StoredStatement { settings, resolution, ..StoredStatement::of(&pipelines.server, &reader.statement) };
-            let name = &reader.statement.name;
-            match boxed(migration::run(pipelines, out.caller(), &stored, (reader, plan), None)).await {
-                Ok(delay) => notices.extend(
-                    warnings
-                        .iter()
-                        .map(|warning| Notice::new(Code::ExistingData, format!("{name}: {warning}")))
-                        .chain(delay),
-                ),
-                Err(reason) => notices.push(keeps_old_columns(name, &reason)),
-            }
+        for migration in &self.migrations {
+            let result = migration.run(pipelines, out).await;
+            notices.extend(
+                result.unwrap_or_else(|reason| vec![keeps_old_columns(&migration.reader.statement.name, &reason)]),
+            );
         }
         out.send_notices(notices).await
     }

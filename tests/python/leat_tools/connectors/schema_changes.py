@@ -1,6 +1,7 @@
 """Migrations in PostgreSQL while pipelines run."""
 
 import re
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from ..wait import wait_until
@@ -105,6 +106,35 @@ def test_a_paused_pipeline_reads_its_backlog_with_the_new_columns(rig: Rig) -> N
         db.execute(f"UPDATE t SET n = n + {2**40}; INSERT INTO t SELECT max(id) + {2**40} FROM t")
         leat.wait_rows("SELECT id, n FROM t ORDER BY id", db.execute("SELECT id, n FROM t ORDER BY id"))
         leat.sql("RESUME INSERT_o_1")
+        db.wait_rows("TABLE o ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
+
+
+def test_a_paused_pipeline_follows_the_types_of_another_ones_result(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n int", "VALUES (1, 1)")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, n bigint)")
+    leat.sql(sink("o", "o") + "CREATE MATERIALIZED VIEW m AS SELECT * FROM t; INSERT INTO o SELECT * FROM m")
+    db.wait_rows("TABLE o", [(1, 1)])
+    leat.sql("PAUSE INSERT_o_1")
+    db.execute(f"ALTER TABLE t ALTER n TYPE bigint; UPDATE t SET n = {2**40}")
+    leat.wait_rows("SELECT n FROM m", [[2**40]])
+    leat.sql("RESUME INSERT_o_1")
+    db.wait_rows("TABLE o", [(1, 2**40)])
+
+
+def test_a_kill_while_a_column_is_added_leaves_no_null(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY", "VALUES (1), (2)")
+    source.read("t", options=", 'schema.change.behavior'='evolve'")
+    db.execute("CREATE TABLE o (LIKE t INCLUDING ALL)")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT * FROM t")
+    for step in range(6):
+        db.execute(f"ALTER TABLE o ADD c{step} int; ALTER TABLE t ADD c{step} int DEFAULT {step}")
+        wait_until("the sink has the column", lambda: f"c{step}" in str(leat.sql("DESCRIBE o")), interval_s=0.01)
+        time.sleep(step * 0.1)
+        leat.kill(1)
+        leat.start(1)
         db.wait_rows("TABLE o ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
 
 

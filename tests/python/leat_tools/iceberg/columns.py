@@ -254,6 +254,18 @@ def test_a_newer_schema_of_a_declared_topic_gets_a_warning(rig: Rig) -> None:
     assert "add them to the input" in str(leat.connectors()["lake"]["warnings"])
 
 
+def test_a_sink_keeps_a_type_that_iceberg_cannot_change(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    rig.db.execute("CREATE TABLE t (id int PRIMARY KEY, v int); ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1, 1)")
+    leat.sql(f"CREATE TABLE t WITH ('connector'='postgres-cdc', 'table-name'='t', {rig.db.options()})")
+    sink = Sink(rig, leat, lake, "lake")
+    sink.read_from("t")
+    sink.verify([(1, 1)])
+    rig.db.execute("ALTER TABLE t ALTER v TYPE numeric(12, 2); INSERT INTO t VALUES (2, 1.5), (3, 3)")
+    sink.verify([(1, 1), (3, 3)])
+    assert leat.consume("lake-rejected")
+
+
 def test_a_rejected_record_is_not_also_appended_once_its_column_is_wider(rig: Rig) -> None:
     leat = rig.writers(lake := rig.in_directory())
     declare(leat, "input", "n INT", partitions=1)

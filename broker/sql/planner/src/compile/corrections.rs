@@ -149,6 +149,8 @@ pub struct Corrections {
     pub records_topic_creator: bool,
     /// A hint other than `OPTIONS` is applied or ignored. A refusal would select rules version 2.
     pub accepts_flink_hints: bool,
+    /// A decimal is inserted into a sink's column with more integer digits as it is.
+    pub widens_decimals_without_cast: bool,
     /// `\w`, `\d` and `\s` match only ASCII.
     pub has_ascii_classes: bool,
     /// `CEIL(x, scale)` and `FLOOR(x, scale)` use their scale.
@@ -268,6 +270,7 @@ impl Corrections {
             coerces_inferred_columns: revision >= 1 && is_revised && version >= 3,
             records_topic_creator: revision >= 1 && is_revised && version >= 3,
             accepts_flink_hints: revision >= 1,
+            widens_decimals_without_cast: revision >= 1,
         }
     }
 

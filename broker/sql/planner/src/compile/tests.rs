@@ -788,6 +788,7 @@ fn deep_expressions() {
 /// Checks every fenced example in the docs: scripts compile, and `SELECT expr; -- value` returns
 /// that value.
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test reads the manual")]
 fn documentation_examples_are_correct() {
     let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs");
     let paths = std::fs::read_dir(directory.join("reference/sql")).unwrap().map(|entry| entry.unwrap().path());

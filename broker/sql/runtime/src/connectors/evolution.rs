@@ -102,25 +102,28 @@ impl Evolutions {
     }
 }
 
-/// Ends the earlier generations of the pipelines that read a topic, except for those that are `switched` already. A
-/// paused pipeline would otherwise read the records that follow with its old columns.
+/// Ends the earlier generations of the pipelines that read a topic or their results, unless they are `switched`
+/// already. A paused pipeline would otherwise read the records that follow with its old columns.
 pub async fn switch_readers(
     server: &Server,
     topic_id: Uuid,
     switched: &RefCell<HashSet<(Uuid, u64, u32)>>,
 ) -> Result<(), crate::Error> {
-    let image = server.image();
-    let partition_count = image.topic_by_id(topic_id).map_or(0, |it| it.partition_count());
-    let readers =
-        image.statements().filter(|it| it.topics.as_ref().is_some_and(|it| it.inputs().any(|id| id == topic_id)));
-    for reader in readers.filter(|it| !it.previous_generations.is_empty() && image.level() >= SQL_REVISION_LEVEL) {
-        let switch = Switch { pipeline: reader.number, generation: reader.previous_generations.len() as u32 };
-        let id = (topic_id, switch.pipeline, switch.generation);
-        if !switched.borrow().contains(&id) {
-            for partition in 0..partition_count {
-                punctuate(server, GroupId { topic_id, partition }, &Control::Switch(switch)).await?;
+    let (image, mut pending, mut visited) = (server.image(), vec![topic_id], HashSet::from([topic_id]));
+    while let Some(topic_id) = pending.pop().filter(|_| image.level() >= SQL_REVISION_LEVEL) {
+        for reader in image.statements() {
+            let Some(topics) = reader.topics.as_ref().filter(|it| it.inputs().any(|id| id == topic_id)) else {
+                continue;
+            };
+            pending.extend(visited.insert(topics.output).then_some(topics.output));
+            let switch = Switch { pipeline: reader.number, generation: reader.previous_generations.len() as u32 };
+            let id = (topic_id, switch.pipeline, switch.generation);
+            if switch.generation > 0 && !switched.borrow().contains(&id) {
+                for partition in 0..image.topic_by_id(topic_id).map_or(0, |it| it.partition_count()) {
+                    punctuate(server, GroupId { topic_id, partition }, &Control::Switch(switch)).await?;
+                }
+                switched.borrow_mut().insert(id);
             }
-            switched.borrow_mut().insert(id);
         }
     }
     Ok(())

@@ -5,6 +5,7 @@ use leat_metadata::{Connector, SQL_REVISION_LEVEL, Statement};
 use leat_plan::Source;
 use leat_planner::compile::{Definition, SourceKind};
 use leat_sql_runtime::{CatalogEntry, Pipelines};
+use leat_values::logical::LogicalType;
 
 use super::conflict;
 use crate::stored::StoredStatement;
@@ -63,6 +64,15 @@ pub(crate) fn follow(
     if !(new.connector_kind()?.evolves_target || has_same_names(old, new))
         || super::table::incompatible_part(old, new, true).is_some()
     {
+        return None;
+    }
+    let old_columns = old.physical_columns().0;
+    let rescales = |(name, new): &(String, LogicalType)| {
+        let is_rescaled = |old: &(String, LogicalType)| old.0 == *name && !new.has_text_of(&old.1);
+        matches!(new, LogicalType::Decimal(..)) && old_columns.iter().any(is_rescaled)
+    };
+    // A table format can only add integer digits.
+    if new.connector_kind()?.evolves_target && new.physical_columns().0.iter().any(rescales) {
         return None;
     }
     let connector = Some(Box::new(Connector::clone(pipelines.server.image().connector(&sink.name)?)));

@@ -20,7 +20,7 @@ use super::options::{OptionChange, redacted};
 use super::{conflict, connection, control, require, topics};
 use crate::authorization::SqlAuthorizer;
 use crate::define::check_definition;
-use crate::stored::{StoredStatement, commit_all, store_all, to_record};
+use crate::stored::{StoredStatement, store_all, to_record};
 use crate::{Event, EventSender, Failure, ScriptError, boxed};
 
 /// How long a driver can take to check the other system.
@@ -66,9 +66,7 @@ pub(crate) async fn create(
         }
         _ => boxed(prepare(pipelines, &*driver, &connector, &declared)).await?,
     };
-    if out.evolved.as_ref().is_some_and(|it| !super::evolution::is_current(&server.image(), it)) {
-        return Err(Failure::new(ErrorKind::Retriable, format!("{name} was changed meanwhile")).into());
-    }
+    check_unchanged(pipelines, out)?;
     let (text, definition) = with_columns_of(&table, stored, &declared)?;
     let stored = StoredStatement { text: &text, ..stored.clone() };
     if replaces {
@@ -136,13 +134,16 @@ async fn replace(
     }
     let (record, readers) = check_definition(pipelines, stored, new, true).await?;
     let record = StatementStored { connector: Some(Box::new(connector)), ..record };
-    // A pipeline reads the snapshot with its old columns until its migration is complete.
-    let repeats_snapshot = !resync.is_empty() && readers.has_migrations();
-    readers.followed_by(resync).replace_with(pipelines, vec![record], notices, out).await?;
-    let current =
-        server.image().connector(name).filter(|it| repeats_snapshot && it.state() == ConnectorState::Running).cloned();
-    match current {
-        Some(connector) => Ok(commit_all(server, connectors::resume_records(server, &connector, true)).await?),
+    // A pipeline would read the snapshot with its old columns until its migration is complete.
+    let readers = if resync.is_empty() { readers } else { readers.migrate_first(pipelines, &mut notices, out).await? };
+    check_unchanged(pipelines, out)?;
+    readers.followed_by(resync).replace_with(pipelines, vec![record], notices, out).await
+}
+
+/// The broker's own statement gives way to those of users.
+fn check_unchanged(pipelines: &Pipelines, out: &EventSender) -> Result<(), Failure> {
+    match out.evolved.as_ref().filter(|it| !super::evolution::is_current(&pipelines.server.image(), it)) {
+        Some(connector) => Err(Failure::new(ErrorKind::Retriable, format!("{} was changed meanwhile", connector.name))),
         None => Ok(()),
     }
 }

@@ -91,22 +91,19 @@ pub(super) async fn declare(
     let StatementKind::Define(define) = &statement.kind else { return Ok(None) };
     let fields: Vec<_> =
         source.columns.iter().map(|column| (column.name.clone(), column.logical_type.clone())).collect();
-    let declared = source.columns.iter().map(|column| {
-        let role = match column.origin {
-            ColumnOrigin::Key(_) => " KEY".to_owned(),
-            ColumnOrigin::RowType => RecordTypes::column_role(),
+    let mut all = fields.clone();
+    for (name, data_type) in boxed(earlier_columns(cx, topic, value_format, sample, &subjects)).await? {
+        add_field(&mut all, name, data_type);
+    }
+    let declared = all.iter().enumerate().map(|(index, (name, data_type))| {
+        let role = match source.columns.get(index).map(|it| &it.origin) {
+            Some(ColumnOrigin::Key(_)) => " KEY".to_owned(),
+            Some(ColumnOrigin::RowType) => RecordTypes::column_role(),
             _ => String::new(),
         };
-        format!("{}{role}", sql::column_text(&column.name, &column.logical_type))
+        format!("{}{role}", sql::column_text(name, data_type))
     });
-    let mut columns: Vec<String> = key_column(&source, sample, &fields).into_iter().chain(declared).collect();
-    let mut names = Vec::from_iter(fields.iter().map(|it| it.0.to_lowercase()));
-    for (name, data_type) in boxed(earlier_columns(cx, topic, value_format, sample, &subjects)).await? {
-        if !names.contains(&name.to_lowercase()) {
-            columns.push(sql::column_text(&name, &data_type));
-            names.push(name.to_lowercase());
-        }
-    }
+    let columns: Vec<String> = key_column(&source, sample, &fields).into_iter().chain(declared).collect();
     let is_time = |it: Type| it.is_timestamp() || it == Type::Date;
     let fields =
         Vec::from_iter(fields.into_iter().filter(|it| is_time(it.1.data_type()) && !types.is_partial(&source, &it.0)));
@@ -114,6 +111,25 @@ pub(super) async fn declare(
     let event_time = [Type::Timestamp, Type::TimestampMicros, Type::Date].into_iter().find_map(first_of);
     let options = Vec::from_iter(event_time.map(|(name, _)| ("timestamp", name.as_str())));
     declaration::parse(&define.text_with(&columns, &options)).map(|statement| Some((statement, types)))
+}
+
+/// Adds a field, or else its members to the one of that name.
+fn add_field(fields: &mut Vec<(String, LogicalType)>, name: String, data_type: LogicalType) {
+    match fields.iter_mut().find(|it| it.0.eq_ignore_ascii_case(&name)) {
+        Some((_, existing)) => add_members(existing, data_type),
+        None => fields.push((name, data_type)),
+    }
+}
+
+fn add_members(target: &mut LogicalType, other: LogicalType) {
+    match (target, other) {
+        (LogicalType::Struct(fields), LogicalType::Struct(others)) => {
+            others.into_iter().for_each(|(name, data_type)| add_field(fields, name, data_type));
+        }
+        (LogicalType::Array(item), LogicalType::Array(other))
+        | (LogicalType::Map(_, item), LogicalType::Map(_, other)) => add_members(item, *other),
+        _ => {}
+    }
 }
 
 /// For a sink that follows the registry: the fields of the versions since its own, and its own. Its unread records can
@@ -131,7 +147,7 @@ async fn earlier_columns(
     let Some(input) = sink.and_then(Definition::sink_input).map(|it| &it.source) else { return Ok(columns) };
     let own = input.schemas.value.reader.as_ref().and_then(|it| it.id);
     let versions = image.schemas().subject(&format!("{topic}-value")).map_or(&[][..], |it| &it.versions[..]);
-    for version in versions.iter().rev().take_while(|it| Some(it.id) != own).skip(1).take(VERSIONS_MAX) {
+    for version in versions.iter().rev().take_while(|it| Some(it.id) != own).take(VERSIONS_MAX) {
         let (_, source, _) =
             with_columns(cx, (topic, Some(version.id)), ["NONE", value_format], sample, subjects).await?;
         columns.extend(source.columns.into_iter().map(|it| (it.name, it.logical_type)));

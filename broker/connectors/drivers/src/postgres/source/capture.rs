@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use leat_connector_api::{Column, Reporter, Table};
-use leat_values::logical::LogicalType;
 use leat_values::postgres::PgType;
 
 use super::event::EventWriter;
@@ -304,8 +303,7 @@ pub(super) fn converter(column: &Column, attribute: &Attribute) -> Verdict<(Conv
             attribute.logical_type()
         )
     })?;
-    let rounds = converter.rounds(&natural)
-        || (&column.data_type, &attribute.logical_type()) == (&LogicalType::Float, &LogicalType::Double);
+    let rounds = converter.rounds(&natural);
     let is_padded = attribute.base_type == Some(PgType::BPCHAR);
     Ok((if is_padded { converter.without_padding() } else { converter }, rounds))
 }

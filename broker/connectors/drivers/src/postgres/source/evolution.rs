@@ -2,6 +2,8 @@
 
 use leat_connector_api::{self as api, Error, Table};
 
+use leat_values::logical::LogicalType;
+
 use super::capture::Capture;
 use super::task::{Exit, Result, Task};
 use crate::postgres::types::Attribute;
@@ -27,7 +29,7 @@ impl Behavior {
     }
 }
 
-/// Ends the run if the table is about to be replaced.
+/// Ends the run if the table is about to get wider types.
 pub(super) fn check(task: &Task<'_>, index: usize, capture: &Capture) -> Result<()> {
     let (table, behavior) = (&task.tables[index], Behavior::of(&task.tables[index])?);
     if behavior == Behavior::Ignore || !task.output.has_level_6() {
@@ -43,6 +45,11 @@ pub(super) fn check(task: &Task<'_>, index: usize, capture: &Capture) -> Result<
         };
         if !table.primary_key.contains(&position) || wider.has_text_of(&column.data_type) {
             column.data_type = wider;
+        } else if column.data_type == LogicalType::Float {
+            return Err(Exit::Stop(
+                index,
+                format!("the key {} is no longer a real, so different keys could become equal", column.name),
+            ));
         }
     }
     let is_taken = |name: &str| table.columns.iter().any(|it| it.name.eq_ignore_ascii_case(name));
@@ -51,11 +58,15 @@ pub(super) fn check(task: &Task<'_>, index: usize, capture: &Capture) -> Result<
         behavior == Behavior::Evolve && !is_read && !it.is_generated && !is_taken(&it.name)
     });
     // Wider types come first and alone, since a sink may refuse added columns.
-    if columns == table.columns {
+    let widens = columns != table.columns;
+    if !widens {
         columns.extend(added.map(Attribute::column));
     }
-    let refusal =
-        if columns == table.columns { None } else { Some(task.output.evolve(index, columns).ok_or(Exit::Evolve)?) };
+    let refusal = if columns == table.columns { None } else { task.output.evolve(index, columns) };
+    // The next snapshot fills added columns, so the stream need not wait for those.
+    if widens && refusal.is_none() {
+        return Err(Exit::Evolve);
+    }
     let warning = refusal.map(|reason| format!("it cannot follow the columns in PostgreSQL: {reason}"));
     if warning.is_some() || capture.narrow_columns(table).is_none() {
         task.cx.reporter.set_warning(table.id, OPTION, warning.as_deref());

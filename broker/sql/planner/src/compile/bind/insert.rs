@@ -201,6 +201,7 @@ fn match_columns(
         // Without a cast, a key stays the same key while a source and its sink are widened one after the other.
         if let (Type::Decimal(precision, scale), Type::Decimal(wider, same)) = (&value.data_type, to)
             && target.connector.is_some()
+            && session.corrections().widens_decimals_without_cast
             && wider >= precision
             && same == scale
         {
