@@ -86,6 +86,8 @@ pub struct MirrorDescription {
     /// `following`, `paused` or `promoted`.
     pub state: String,
     pub topics: Vec<MirroredTopic>,
+    /// The source's topics that match, and of which this cluster has no copy.
+    pub missing_topics: Vec<String>,
     pub groups: Vec<MirroredGroup>,
     /// What keeps it from following the source.
     pub errors: Vec<String>,

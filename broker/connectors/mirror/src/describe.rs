@@ -52,6 +52,7 @@ pub(crate) fn stored(server: &Server, mirror: &Mirror) -> MirrorDescription {
         format!("The group {name} has joined or committed here, so it keeps its offsets here, whatever the source has.")
     };
     MirrorDescription {
+        missing_topics: Vec::new(),
         name: mirror.name.clone(),
         source: mirror.source.clone(),
         state: state(mirror.state()).to_owned(),
@@ -87,6 +88,7 @@ pub(crate) async fn describe(pipelines: &Arc<Pipelines>, mirror: &Mirror) -> Mir
 async fn compare(link: &Link, mirror: &Mirror, description: &mut MirrorDescription) -> Result<()> {
     let (image, listed) = (link.server().image(), topics::list(link, mirror).await?);
     description.warnings.extend(not_copied(&image, mirror, &listed));
+    description.missing_topics.extend(topics::missing(&image, &mirror.name, &listed).iter().map(ToString::to_string));
     let (mut here, mut there, mut followed) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (topic, mirrored) in topics::local(&image, &mirror.name) {
         let Some(source) = listed.get(&topic.name).filter(|it| topics::is_same(mirrored, it.id)) else { continue };

@@ -200,7 +200,11 @@ pub(crate) fn run(command: Command) -> Result<()> {
                 return Ok(());
             }
         };
-        mirror.output.write(&send(&mirror.connection, &request, wait).await?)
+        mirror.output.write(&send(&mirror.connection, &request, wait).await?)?;
+        if matches!(request, MirrorRequest::Create { dry_run: true, .. }) {
+            report!("nothing was changed. Repeat without --dry-run to create the mirror");
+        }
+        Ok(())
     })
 }
 

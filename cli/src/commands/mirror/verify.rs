@@ -54,8 +54,10 @@ pub(super) async fn run(args: Args) -> Result<()> {
     let source = config.set(key, value)?.build().await.context("the source")?;
     let copy = args.connection.consumer_with(&[("auto.offset.reset", "none"), ("group.id", ""), (key, value)]).await?;
     let (mut out, mut differences) = (Out::stdout(), 0);
-    let topics = Vec::from_iter(mirror.topics.iter().filter(|it| patterns.is_empty() || patterns.is_match(&it.name)));
-    if topics.is_empty() {
+    let is_selected = |name: &str| patterns.is_empty() || patterns.is_match(name);
+    let topics = Vec::from_iter(mirror.topics.iter().filter(|it| is_selected(&it.name)));
+    let missing = Vec::from_iter(mirror.missing_topics.iter().map(String::as_str).filter(|it| is_selected(it)));
+    if topics.is_empty() && missing.is_empty() {
         return Err(Error::NotFound(format!("the mirror {} has no such topic", mirror.name)));
     }
     for topic in topics {
@@ -96,7 +98,10 @@ pub(super) async fn run(args: Args) -> Result<()> {
         }
     }
     out.flush()?;
-    if differences == 0 {
+    if !missing.is_empty() {
+        let (names, name) = (missing.join(", "), &mirror.name);
+        Err(Error::Failed(format!("these topics are not copied: {names}. `leat mirror describe {name}` shows why")))
+    } else if differences == 0 {
         Ok(())
     } else {
         Err(Error::Failed(format!("the copy differs in {}", format_count(differences, "partition"))))

@@ -354,6 +354,7 @@ def test_refusals_name_their_remedy_and_a_dry_run_changes_nothing(rig: Rig) -> N
     assert "taken is not copied" in leat.command(*create, source.bootstrap, "--dry-run")
     assert "no mirror" in failure(leat, "mirror", "describe", "m")
     leat.command(*create, source.bootstrap)
+    assert "not copied: taken" in failure(leat, "mirror", "verify", "m")
     assert "another topic of that name" in failure(leat, "mirror", "promote", "m")
     assert "no longer" in failure(leat, "mirror", "alter", "m", "--source", rig.brokers().bootstrap)
     leat.sql("CREATE TABLE f (a INT) WITH ('connector'='kafka', 'topic'='f', 'format'='json', 'properties.bootstrap.servers'='kafka:9092')")

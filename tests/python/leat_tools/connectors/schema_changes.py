@@ -188,6 +188,9 @@ def test_a_source_runs_on_if_a_reader_cannot_follow(rig: Rig) -> None:
     db.execute("ALTER TABLE t ALTER n TYPE bigint; INSERT INTO t VALUES (2, 2)")
     source.warns("t", "cannot follow the columns in PostgreSQL: total")
     leat.wait_rows("SELECT n FROM total", [[3]])
+    db.execute(f"INSERT INTO t VALUES (3, {2**40})")
+    leat.sql("DROP VIEW total")
+    leat.wait_rows("SELECT n FROM t WHERE id = 3", [[2**40]])
 
 
 def test_a_rename_or_the_loss_of_a_used_column_skips_no_change(rig: Rig) -> None:

@@ -26,7 +26,9 @@ pub(crate) async fn serve(pipelines: &Pipelines) {
             Ok(()) => tracing::info!(connector = %name, "a table has got new columns"),
             Err(reason) => tracing::debug!(connector = %name, %reason, "could not give a table new columns"),
         }
-        let is_final = result.as_ref().err().is_none_or(|it| it.kind() != ErrorKind::Retriable);
+        // The other tables of a source wait with it, so it runs on, and repeats a refused request later.
+        let waits = matches!(evolution, Evolution::Schema(_)) || !is_current(&pipelines.server.image(), &connector);
+        let is_final = !waits || result.as_ref().err().is_none_or(|it| it.kind() != ErrorKind::Retriable);
         let outcome = is_final.then(|| result.map_err(|it| it.message.trim_end_matches('.').to_owned()));
         pipelines.connectors.evolutions.finish(connector.id(), &evolution, outcome);
     }

@@ -29,20 +29,30 @@ impl Behavior {
     }
 }
 
+/// The columns whose attributes have got wider types. One that was declared narrower stays so until its attribute changes.
+pub(super) fn widened<'c>(
+    task: &'c Task<'_>,
+    index: usize,
+    capture: &'c Capture,
+) -> impl Iterator<Item = (usize, &'c Attribute)> {
+    let table = &task.tables[index];
+    let fingerprint = task.position.index_of(table).map(|entry| &task.position.tables[entry].fingerprint);
+    let present = capture.attributes.iter().enumerate().filter_map(|(position, it)| Some((position, it.as_ref()?)));
+    present.filter(move |(position, it)| {
+        fingerprint.is_some_and(|known| known.is_retyped(it))
+            && it.logical_type().is_wider_than(&table.columns[*position].data_type)
+    })
+}
+
 /// Ends the run if the table is about to get wider types.
 pub(super) fn check(task: &Task<'_>, index: usize, capture: &Capture) -> Result<()> {
     let (table, behavior) = (&task.tables[index], Behavior::of(&task.tables[index])?);
     if behavior == Behavior::Ignore || !task.output.has_level_6() {
         return Ok(());
     }
-    let fingerprint = task.position.index_of(table).map(|entry| &task.position.tables[entry].fingerprint);
     let mut columns = table.columns.clone();
-    for (position, (column, attribute)) in columns.iter_mut().zip(&capture.attributes).enumerate() {
-        // A type that was declared narrower stays, until PostgreSQL's changes.
-        let changed = attribute.as_ref().filter(|it| fingerprint.is_some_and(|known| known.is_retyped(it)));
-        let Some(wider) = changed.map(Attribute::logical_type).filter(|it| it.is_wider_than(&column.data_type)) else {
-            continue;
-        };
+    for (position, attribute) in widened(task, index, capture) {
+        let (column, wider) = (&mut columns[position], attribute.logical_type());
         if !table.primary_key.contains(&position) || wider.has_text_of(&column.data_type) {
             column.data_type = wider;
         } else if column.data_type == LogicalType::Float {

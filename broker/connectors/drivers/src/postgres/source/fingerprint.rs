@@ -7,6 +7,7 @@ use leat_values::postgres::PgType;
 use md5::{Digest, Md5};
 
 use super::capture::{Capture, Verdict, attribute_numbers};
+use super::evolution;
 use super::task::Task;
 use crate::postgres::client::{Client, Result};
 use crate::postgres::types::Attribute;
@@ -54,14 +55,15 @@ pub(super) struct Fingerprint {
     /// File nodes by OID.
     #[prost(btree_map = "uint32, uint32", tag = "7")]
     partitions: BTreeMap<u32, u32>,
-    /// The number and the declared type of each attribute, whether it is read or not. From feature level 6.
+    /// The number and the declared type of each attribute, whether it is read or not, unless its column has yet to
+    /// follow that type. From feature level 6.
     #[prost(fixed32, repeated, tag = "8")]
     types: Vec<u32>,
 }
 
 impl Fingerprint {
-    pub(super) async fn read(task: &mut Task<'_>, capture: &Capture) -> Result<Fingerprint> {
-        let Task { sql, publication, output, .. } = task;
+    pub(super) async fn read(task: &mut Task<'_>, index: usize, capture: &Capture) -> Result<Fingerprint> {
+        let (types, Task { sql, publication, .. }) = (types(task, index, capture), task);
         let (oid, numbers) = (capture.relation.oid.to_string(), attribute_numbers(capture.present()));
         let versions = sql.query(VERSIONS, &[&oid, &publication.name, &numbers]).await?.pop().unwrap_or_default();
         let mut enum_labels = Vec::new();
@@ -78,7 +80,7 @@ impl Fingerprint {
             publication_version: hash(versions.text(2)),
             enum_labels,
             partitions: capture.partitions.iter().map(|it| (it.oid, it.file_node)).collect(),
-            types: capture.relation.attributes.iter().filter(|_| output.has_level_6()).map(type_hash).collect(),
+            types,
         })
     }
 
@@ -145,6 +147,15 @@ impl Fingerprint {
 
 fn column_hash(number: i16, type_oid: u32) -> u32 {
     hash(&format!("{number} {type_oid}"))
+}
+
+fn types(task: &Task<'_>, index: usize, capture: &Capture) -> Vec<u32> {
+    if !task.output.has_level_6() {
+        return Vec::new();
+    }
+    let pending = Vec::from_iter(evolution::widened(task, index, capture).map(|(_, it)| it.number));
+    let followed = capture.relation.attributes.iter().filter(|it| !pending.contains(&it.number));
+    followed.map(type_hash).chain([NO_COLUMN]).collect()
 }
 
 fn type_hash(attribute: &Attribute) -> u32 {

@@ -71,7 +71,7 @@ pub(super) async fn take(task: &mut Task<'_>, server: Server, index: usize) -> R
     let capture = task.inspect(index).await?;
     // Another table can have taken the name during the wait.
     task.publication.add(&mut task.sql, server, &capture.relation).await?;
-    let fingerprint = Fingerprint::read(task, &capture).await?;
+    let fingerprint = Fingerprint::read(task, index, &capture).await?;
     let mut replication = task.connect_for_replication().await?;
     replication.set_timeout(Some(TIMEOUT));
     let commit_lsn = begin(task, &mut replication, server, &capture).await?;

@@ -218,7 +218,7 @@ impl<'a> Task<'a> {
         evolution::check(self, index, &capture)?;
         self.cx.reporter.set_warning(table.id, "narrow columns", capture.narrow_columns(table).as_deref());
         if let Some(entry) = self.position.index_of(table).filter(|_| self.position.has_snapshot(table)) {
-            let current = Fingerprint::read(self, &capture).await?;
+            let current = Fingerprint::read(self, index, &capture).await?;
             let stored = &mut self.position.tables[entry].fingerprint;
             if let Some(reason) = stored.check(&current, &capture, !table.primary_key.is_empty()).map_err(stop)? {
                 return Err(Exit::Resync(index, reason));
