@@ -537,7 +537,10 @@ impl Image {
                 self.check_output_is_ready(&statement)?;
                 if statement.savepoint != 0 {
                     self.hand_over(record, &mut statement)?;
-                    self.add_pending_restores(&statement)?;
+                    match statement.recomputes {
+                        true => statement.savepoint = 0,
+                        false => self.add_pending_restores(&statement)?,
+                    }
                 }
                 self.next_statement_number += 1;
                 statement

@@ -43,7 +43,8 @@ impl Image {
 
     pub(super) fn finish_cleanup(&mut self, record: &OutputCleaned) -> Outcome {
         if let Some(pipeline) = self.statements.get_mut(&record.name).filter(|it| it.number == record.number) {
-            Arc::make_mut(pipeline).cleanup = None;
+            let pipeline = Arc::make_mut(pipeline);
+            (pipeline.cleanup, pipeline.recomputes) = (None, false);
         }
         Outcome::Done
     }

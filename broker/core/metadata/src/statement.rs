@@ -44,10 +44,12 @@ pub struct Statement {
     pub previous_generations: Vec<StatementText>,
     /// The number of the savepoint that a pipeline started from; 0 for none.
     pub savepoint: u64,
-    /// The numbers of the earlier pipelines whose state this one inherited through savepoints.
+    /// The numbers of the earlier pipelines that this one has succeeded through savepoints.
     pub lineage: Vec<u64>,
     /// The rows that are still to be deleted from the output. Until then, none of its tasks starts.
     pub cleanup: Option<OutputCleanup>,
+    /// It has succeeded a pipeline without that one's state, and its output may still have rows of its lineage.
+    pub recomputes: bool,
     /// The number of rows after which a pipeline with EMIT CHANGES emits its changed results.
     pub flush_rows: u64,
     /// The creator. A pipeline runs with its creator's permissions; without a creator, it is
@@ -140,6 +142,7 @@ impl Statement {
             savepoint: record.savepoint,
             lineage: record.lineage.clone(),
             cleanup: record.cleanup.clone(),
+            recomputes: record.recomputes,
             flush_rows: record.flush_rows,
             creator,
         })
@@ -178,6 +181,7 @@ impl Statement {
             savepoint: self.savepoint,
             lineage: self.lineage.clone(),
             cleanup: self.cleanup.clone(),
+            recomputes: self.recomputes,
             flush_rows: self.flush_rows,
             ..next
         })
@@ -202,6 +206,7 @@ impl Statement {
             savepoint: self.savepoint,
             lineage: self.lineage.clone(),
             cleanup: self.cleanup.clone(),
+            recomputes: self.recomputes,
             flush_rows: self.flush_rows,
             creator: self.creator.as_ref().map_or_else(String::new, |creator| creator.principal.clone()),
             creator_host: self.creator.as_ref().map_or_else(String::new, |creator| creator.host.to_string()),

@@ -69,8 +69,9 @@ pub(super) async fn run(
     if !cleanup.writers.is_empty() {
         let is_own = |writer| is_stale(&image, cleanup, writer);
         let is_successors = |row: &Row| successor.is_some_and(|it| row.writer == Some(it.number));
-        // With the timestamp 0, a tombstone hides no new row in another partition.
-        let select = |row: &Row, _| (!is_successors(row) && (!row.is_tombstone || row.timestamp > 0)).then_some(0);
+        // With the timestamp 0, a tombstone hides no new row in another partition. Only a replacement moves keys.
+        let can_hide = |tombstone: &Row| cleanup.replaced != 0 && tombstone.timestamp > 0;
+        let select = |row: &Row, _| (!is_successors(row) && (!row.is_tombstone || can_hide(row))).then_some(0);
         let deletion = topic_rows::delete(pipelines, &mut writer, topic, is_own, select).await?;
         findings.has_foreign_rows = deletion.has_foreign_rows;
     }

@@ -1,6 +1,8 @@
 //! The statements that read a replaced stream or table. A stored graph does not follow its source's
 //! columns by itself, so each one that compiles differently is replaced too.
 
+use std::cell::RefCell;
+
 use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_metadata::record::StatementStored;
@@ -9,9 +11,11 @@ use leat_plan::{ColumnOrigin, Encoding, Format, PhysicalPlan};
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX};
 use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::recompile;
+use leat_sql_runtime::connectors::evolution::switch_readers;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
 use super::create::CreateAs;
+use super::migration::recomputation;
 use super::replace::{self, Continuation, conflict};
 use super::stored::{StoredStatement, store_all, to_record};
 use super::{EventSender, Failure, ScriptError, boxed, migration, progress, resolutions, schemas};
@@ -20,6 +24,7 @@ use super::{EventSender, Failure, ScriptError, boxed, migration, progress, resol
 #[derive(Default)]
 pub(super) struct Readers {
     notices: Vec<Notice>,
+    /// The readers that keep their state, and the sinks that get the new columns.
     generations: Vec<StatementStored>,
     /// Committed together with the replacement.
     further_records: Vec<Record>,
@@ -32,7 +37,8 @@ struct ReaderMigration {
     settings: Overrides,
     plan: PhysicalPlan,
     resolution: Vec<u8>,
-    warnings: Vec<Notice>,
+    /// `None` if it drops its state.
+    warnings: Option<Vec<Notice>>,
 }
 
 impl ReaderMigration {
@@ -40,6 +46,9 @@ impl ReaderMigration {
         let ReaderMigration { reader, settings, plan, resolution, warnings } = self;
         let stored =
             StoredStatement { settings, resolution, ..StoredStatement::of(&pipelines.server, &reader.statement) };
+        let Some(warnings) = warnings else {
+            return boxed(recomputation::run(pipelines, out.caller(), &stored, (reader, plan))).await;
+        };
         let delay = boxed(migration::run(pipelines, out.caller(), &stored, (reader, plan), None)).await?;
         let notice = |warning| Notice::new(Code::ExistingData, format!("{}: {warning}", reader.statement.name));
         Ok(warnings.iter().map(notice).chain(delay).collect())
@@ -53,47 +62,56 @@ impl Readers {
         old: &Statement,
         new: &StoredStatement<'_>,
     ) -> Result<Readers, Failure> {
-        let Followers { catalog, graphs, sinks, notices } = followers(pipelines, old, new).await?;
-        Ok(Readers { notices, further_records: sinks, ..Readers::compile(pipelines, catalog, &graphs).await? })
+        Readers::compile(pipelines, followers(pipelines, old, new).await?).await
     }
 
-    /// `catalog` has the new definitions of the graphs' sources.
-    async fn compile(pipelines: &Pipelines, mut catalog: Catalog, graphs: &[CatalogEntry]) -> Result<Readers, Failure> {
-        let (server, mut readers) = (&pipelines.server, Readers::default());
-        for reader in graphs {
+    async fn compile(pipelines: &Pipelines, followers: Followers) -> Result<Readers, Failure> {
+        let Followers { mut catalog, graphs, recomputed, sinks, notices } = followers;
+        let (server, mut readers) = (&pipelines.server, Readers { notices, ..Readers::default() });
+        for reader in &graphs {
             let (statement, (settings, plan)) = (&reader.statement, compile_reader(pipelines, &catalog, reader).await?);
             let stored = StoredStatement { settings: &settings, ..StoredStatement::of(server, statement) };
             catalog = catalog.with_change(&stored.replacing(statement));
             // It may be committed before a source that it follows has been migrated.
             let resolution = resolutions::encode(&server.image(), &catalog, statement.number);
             let stored = StoredStatement { resolution: &resolution, ..stored };
-            match replace::check_compatible(reader, &plan)? {
-                Continuation::SameState => readers.generations.push(stored.generation_record(statement, &plan)?),
-                Continuation::Migration(warnings) => {
-                    readers.migrations.push(ReaderMigration {
-                        reader: reader.clone(),
-                        settings,
-                        plan,
-                        resolution,
-                        warnings,
-                    });
+            let is_recomputed = recomputed.contains(&statement.number);
+            let warnings = match (!is_recomputed).then(|| replace::check_compatible(reader, &plan)).transpose()? {
+                Some(Continuation::SameState) => {
+                    readers.generations.push(stored.generation_record(statement, &plan)?);
+                    continue;
                 }
-            }
+                Some(Continuation::Migration(warnings)) => Some(warnings),
+                None => None,
+            };
+            readers.migrations.push(ReaderMigration { reader: reader.clone(), settings, plan, resolution, warnings });
+        }
+        for (number, record) in sinks {
+            let resolution = resolutions::encode(&server.image(), &catalog, number).into();
+            readers.generations.push(StatementStored { resolution, ..record });
         }
         Ok(readers)
     }
 
     /// Runs the migrations before the replacement is committed. The readers' new columns are null until then.
     pub(super) async fn migrate_first(
-        mut self,
+        self,
         pipelines: &Pipelines,
         notices: &mut Vec<Notice>,
         out: &EventSender,
     ) -> Result<Readers, Failure> {
-        for migration in std::mem::take(&mut self.migrations) {
+        if self.migrations.is_empty() {
+            return Ok(self);
+        }
+        // A migrated pipeline writes its new columns at once, so its own readers come first.
+        commit_and_switch(pipelines, self.generations, Vec::new()).await?;
+        for migration in self.migrations.iter().rev() {
+            if let Some(topics) = &migration.reader.statement.topics {
+                switch_readers(&pipelines.server, topics.output, &RefCell::default()).await?;
+            }
             notices.extend(migration.run(pipelines, out).await?);
         }
-        Ok(self)
+        Ok(Readers { generations: Vec::new(), migrations: Vec::new(), ..self })
     }
 
     pub(super) fn followed_by(mut self, further_records: Vec<Record>) -> Readers {
@@ -111,13 +129,7 @@ impl Readers {
     ) -> Result<(), ScriptError> {
         notices.append(&mut self.notices);
         self.generations.extend(records);
-        let names =
-            Vec::from_iter(self.generations.iter().filter(|it| it.pipeline.is_some()).map(|it| it.name.clone()));
-        if !self.generations.is_empty() || !self.further_records.is_empty() {
-            let records = self.generations.into_iter().map(to_record).chain(self.further_records);
-            store_all(pipelines, records.collect()).await?;
-        }
-        progress::wait_until_switched(pipelines, &names).await;
+        commit_and_switch(pipelines, self.generations, self.further_records).await?;
         for migration in &self.migrations {
             let result = migration.run(pipelines, out).await;
             notices.extend(
@@ -126,6 +138,20 @@ impl Readers {
         }
         out.send_notices(notices).await
     }
+}
+
+async fn commit_and_switch(
+    pipelines: &Pipelines,
+    statements: Vec<StatementStored>,
+    further_records: Vec<Record>,
+) -> Result<(), Failure> {
+    let names = Vec::from_iter(statements.iter().filter(|it| it.pipeline.is_some()).map(|it| it.name.clone()));
+    let records = Vec::from_iter(statements.into_iter().map(to_record).chain(further_records));
+    if !records.is_empty() {
+        store_all(pipelines, records).await?;
+    }
+    progress::wait_until_switched(pipelines, &names).await;
+    Ok(())
 }
 
 /// A source can be replaced while a reader is created, so that neither statement is planned with the other.
@@ -186,7 +212,8 @@ async fn follow(
             source.name
         )));
     }
-    Readers::compile(pipelines, catalog, std::slice::from_ref(reader)).await
+    let (graphs, recomputed, sinks, notices) = (vec![reader.clone()], Vec::new(), Vec::new(), Vec::new());
+    Readers::compile(pipelines, Followers { catalog, graphs, recomputed, sinks, notices }).await
 }
 
 fn keeps_old_columns(reader: &str, reason: &Failure) -> Notice {
@@ -216,8 +243,10 @@ struct Followers {
     /// After it.
     catalog: Catalog,
     graphs: Vec<CatalogEntry>,
-    /// The records that give sinks the new columns.
-    sinks: Vec<Record>,
+    /// The numbers of those whose state cannot follow.
+    recomputed: Vec<u64>,
+    /// The records that give sinks the new columns, each after the sink's number.
+    sinks: Vec<(u64, StatementStored)>,
     notices: Vec<Notice>,
 }
 
@@ -247,7 +276,7 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
         });
     let (mut graphs, mut notices) =
         (Vec::new(), Vec::from_iter(old_definition.zip(new_definition).and_then(format_warning)));
-    let mut sink_records = Vec::new();
+    let (mut sink_records, mut recomputed) = (Vec::new(), Vec::new());
     for (reader, recompiled) in affected(&before, &after, old) {
         let definitions = reader.definition().zip(recompiled.definition());
         if let Some(sinks) = definitions.filter(|it| it.0.sink_input().is_some()) {
@@ -256,7 +285,7 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
             }
             let sink = &reader.statement;
             match super::connectors::input::follow(pipelines, sink, sinks) {
-                Some(record) => sink_records.push(to_record(record)),
+                Some(record) => sink_records.push((sink.number, record)),
                 None => notices.push(keeps_old_columns(&sink.name, &conflict(format!("it is a sink of {name}")))),
             }
             continue;
@@ -269,7 +298,8 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
             // Its stored rows would lack the new values.
             _ if reader.definition().is_some_and(|it| it.is_materialized_view)
                 && !changes_delay
-                && !(is_migrated && definitions.is_some_and(keeps_columns)) =>
+                && !(is_migrated
+                    && definitions.is_some_and(|(old, new)| super::connectors::input::has_same_names(old, new))) =>
             {
                 return Err(would_change(reader, name));
             }
@@ -302,16 +332,30 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
             (None, _) | (Some(PhysicalPlan::Linear(_)), Ok(Some(PhysicalPlan::Linear(_)))) => {}
             (Some(_), Ok(None)) => return Err(would_change(reader, name)),
             (Some(_), Ok(Some(plan))) => {
-                let explain = |reason| would_change(reader, name).with_hint(&format!("In its state, {reason}."));
-                if replace::check_compatible(reader, plan).map_err(explain)? != Continuation::SameState {
-                    migration::check(pipelines, &StoredStatement::of(server, &reader.statement), reader, plan).await?;
+                match replace::check_compatible(reader, plan) {
+                    Ok(Continuation::SameState) => {}
+                    Ok(Continuation::Migration(_)) => {
+                        migration::check(pipelines, &StoredStatement::of(server, &reader.statement), reader, plan)
+                            .await?;
+                    }
+                    Err(reason) if !is_migrated => {
+                        return Err(would_change(reader, name).with_hint(&format!("In its state, {reason}.")));
+                    }
+                    Err(_) => {
+                        let explain = |reason| {
+                            let hint = format!("Its state cannot follow, and it cannot be computed again: {reason}.");
+                            would_change(reader, name).with_hint(&hint)
+                        };
+                        boxed(recomputation::check(pipelines, &before, reader, plan)).await.map_err(explain)?;
+                        recomputed.push(reader.statement.number);
+                    }
                 }
                 graphs.push(reader.clone());
             }
         }
     }
     let after = if graphs.is_empty() { after } else { before.with_change(&new.replacing(old)) };
-    Ok(Followers { catalog: after, graphs, sinks: sink_records, notices })
+    Ok(Followers { catalog: after, graphs, recomputed, sinks: sink_records, notices })
 }
 
 pub(super) fn is_positional(format: Format) -> bool {
@@ -338,13 +382,6 @@ pub(super) fn format_mismatch((old, new): (&Definition, &Definition)) -> Option<
             new.topic
         )
     })
-}
-
-/// Whether the stored rows of one definition are those of another.
-fn keeps_columns((old, new): (&Definition, &Definition)) -> bool {
-    let columns =
-        |it: &Definition| Vec::from_iter(it.columns.iter().map(|it| (it.name.clone(), it.data_type.stored())));
-    columns(old) == columns(new)
 }
 
 fn only_changes_delay((old, new): (&Definition, &Definition)) -> bool {

@@ -43,6 +43,8 @@ pub(super) enum Deleter<'a> {
     Successor(FencedWriter<'a>),
     /// A sink applies these to no row of a running pipeline, even one that is written meanwhile.
     EndedPipeline,
+    /// Writes none.
+    DryRun,
 }
 
 /// The outcome of [`delete`].
@@ -187,6 +189,7 @@ async fn write(
     let writer = match writer {
         Deleter::Client => return values::write(pipelines, group, tombstones, &[]).await,
         Deleter::EndedPipeline => return values::write(pipelines, group, tombstones, &ended).await,
+        Deleter::DryRun => return Ok(()),
         Deleter::Successor(writer) => writer,
     };
     writer.require_pending().await?;

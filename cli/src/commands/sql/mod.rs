@@ -26,7 +26,7 @@ const STATEMENTS_BYTES_MAX: u64 = 16 << 20;
 #[command(after_help = "\
 Without statements or --file, a shell starts if the input is a terminal. In it,
 a statement ends with a semicolon, Tab completes names, Ctrl-C cancels a query
-and Ctrl-D exits. docs/reference/sql/README.md explains every clause and function.
+and Ctrl-D exits. docs/reference/sql/README.md explains the language.
 
 A topic needs no declaration: its columns are inferred. A SELECT without EMIT
 returns the final rows over the records that exist now. With EMIT CHANGES it

@@ -180,19 +180,6 @@ def test_declared_types_stay_until_their_own_column_changes(rig: Rig) -> None:
     source.refuses("other", "widen, evolve or ignore", options=", 'schema.change.behavior'='lenient'")
 
 
-def test_a_source_runs_on_if_a_reader_cannot_follow(rig: Rig) -> None:
-    source, db, leat = Source(rig), rig.db, rig.leat
-    source.create("t", "id int PRIMARY KEY, n int", "VALUES (1, 1)")
-    source.read("t")
-    leat.sql("CREATE MATERIALIZED VIEW total AS SELECT SUM(n) AS n FROM t")
-    db.execute("ALTER TABLE t ALTER n TYPE bigint; INSERT INTO t VALUES (2, 2)")
-    source.warns("t", "cannot follow the columns in PostgreSQL: total")
-    leat.wait_rows("SELECT n FROM total", [[3]])
-    db.execute(f"INSERT INTO t VALUES (3, {2**40})")
-    leat.sql("DROP VIEW total")
-    leat.wait_rows("SELECT n FROM t WHERE id = 3", [[2**40]])
-
-
 def test_a_rename_or_the_loss_of_a_used_column_skips_no_change(rig: Rig) -> None:
     source = copied(rig)
     db, leat = rig.db, rig.leat

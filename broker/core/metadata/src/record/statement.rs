@@ -72,6 +72,9 @@ pub struct StatementStored {
     /// If not empty, the view with this name and the number `view` is renamed. From feature level 6.
     #[prost(string, tag = "24")]
     pub previous_name: String,
+    /// See [`crate::Statement::recomputes`]. From feature level 6.
+    #[prost(bool, tag = "25")]
+    pub recomputes: bool,
 }
 
 /// The stale rows in the output of a pipeline that has replaced another.
@@ -97,7 +100,7 @@ pub struct OutputCleanup {
     pub rolls_back: bool,
 }
 
-/// The [`OutputCleanup`] of a pipeline is complete. From feature level 6.
+/// The output of a pipeline has no stale rows left. From feature level 6.
 #[derive(Clone, PartialEq, Message)]
 pub struct OutputCleaned {
     /// Its name.

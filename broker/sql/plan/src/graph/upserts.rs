@@ -26,6 +26,16 @@ impl Graph {
         self.nodes.iter().any(|node| matches!(&node.kind, NodeKind::Normalize(it) if it.keeps_upserts))
     }
 
+    /// Whether its results depend on when or in which order the rows of its tables have changed.
+    pub fn depends_on_history(&self) -> bool {
+        self.nodes.iter().any(|node| match &node.kind {
+            NodeKind::Aggregate(aggregate) => aggregate.window.is_some() || aggregate.ttl_ms.is_some(),
+            NodeKind::Join(join) => join.mode != super::JoinMode::Regular(super::Expiry::default()),
+            NodeKind::LateFilter(_) | NodeKind::Over(_) | NodeKind::MatchRecognize(_) => true,
+            kind => kind.ttl_ms().is_some(),
+        })
+    }
+
     /// Whether it writes a record for each upsert that it reads, even one that changes no result.
     pub fn passes_upserts(&self) -> bool {
         let columns = self.deletion_columns();

@@ -60,6 +60,18 @@ pub(super) fn compare(old: &Graph, new: &Graph) -> Result<[Vec<NodeLineages>; 2]
     }
 }
 
+/// Whether two graphs write a row's key as the same bytes, to the same partition.
+pub fn writes_same_keys(old: &Graph, new: &Graph) -> bool {
+    let widening = Widening::between(old, new);
+    let key = |graph: &Graph| {
+        let (sink, columns) = (graph.sink()?, &graph.nodes[*graph.nodes.last()?.inputs.first()?].columns);
+        let SinkKey::Fields { fields, .. } = &sink.key else { return None };
+        let fields = Vec::from_iter(fields.iter().map(|it| (it.name.clone(), widening.key(&columns[it.column].1))));
+        Some((fields, sink.output.key_encoding(), placement(graph)))
+    };
+    key(old).is_some_and(|old| Some(old) == key(new))
+}
+
 /// What decides the partition that has a group's state, if not the hash of its internal key.
 fn placement(graph: &Graph) -> Option<String> {
     let output = &graph.sink()?.output;
@@ -254,7 +266,13 @@ impl Lineages {
         // The checked functions of feature level 5 continue with the state of the earlier ones.
         if let Some(statistic) = Statistic::of(call.function) {
             let is_distinct = matches!(call.function, Function::Statistic { is_distinct: true, .. });
-            (call.function, call.result_type) = (Function::Statistic { statistic, is_distinct }, Type::Null);
+            // The stored result of an integer sum could not be retracted as a decimal.
+            let is_wide_sum = statistic == Statistic::Sum
+                && matches!((&call.argument_type, &call.result_type), (Type::BigInt, Type::Decimal(..)));
+            if !(is_wide_sum && self.widening.of_values) {
+                call.result_type = Type::Null;
+            }
+            call.function = Function::Statistic { statistic, is_distinct };
         }
         if let Function::Earliest { count: Some(limit), .. } | Function::Set { limit, .. } = &mut call.function {
             *limit = (*limit).min(LIST_VALUES_MAX);

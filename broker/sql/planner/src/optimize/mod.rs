@@ -42,6 +42,7 @@ use crate::notice::Notice;
 use leat_plan::graph::{Graph, JoinMode, NODES_MAX, NodeKind};
 
 pub(crate) use self::canonical::with_canonical_keys;
+pub use self::compatible::writes_same_keys;
 pub use self::explain::{explain, operator_name};
 use self::filters::Pass;
 pub use self::join_filters::add_join_filters;

@@ -80,6 +80,6 @@ pub(crate) fn follow(
     Some(StatementStored { replaces: true, keeps_state: true, connector, ..record })
 }
 
-pub(super) fn has_same_names(old: &Definition, new: &Definition) -> bool {
+pub(crate) fn has_same_names(old: &Definition, new: &Definition) -> bool {
     old.columns.iter().map(|it| &it.name).eq(new.columns.iter().map(|it| &it.name))
 }

@@ -79,7 +79,7 @@ async fn try_delete_old_rows(pipelines: &Pipelines, sink: &str) -> Result<bool, 
 }
 
 /// Waits until a pipeline has written all rows that its sources have, after their snapshots.
-async fn catch_up(pipelines: &Pipelines, entry: &CatalogEntry, needs_history: bool) -> Result<(), Failure> {
+pub(crate) async fn catch_up(pipelines: &Pipelines, entry: &CatalogEntry, needs_history: bool) -> Result<(), Failure> {
     let name = &entry.statement.name;
     let plan = entry.plan.as_ref().filter(|_| !entry.statement.paused);
     let plan = plan.ok_or_else(|| conflict(format!("{name} does not run")))?;

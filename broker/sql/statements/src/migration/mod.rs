@@ -3,13 +3,14 @@
 //!
 //! The metadata alone says what remains to be done, so any broker can finish a migration.
 
+pub(crate) mod recomputation;
 mod rescale;
 mod rows;
 
 use std::time::{Duration, Instant};
 
 use leat_admin::Caller;
-use leat_metadata::record::{PartitionsAdded, ReasonCode, SavepointRestored, StatementStored};
+use leat_metadata::record::{OutputCleanup, PartitionsAdded, ReasonCode, SavepointRestored, StatementStored};
 use leat_metadata::{ErrorKind, Image, Kind, OUTPUT_RESTORE, Savepoint};
 use leat_node::clock::now_ms;
 use leat_plan::PhysicalPlan;
@@ -29,6 +30,14 @@ const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a statement waits for the successor to report progress, and how often it asks.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What a successor starts with.
+enum State {
+    /// That of the savepoint. Its output may gain partitions.
+    Restored(Option<PartitionsAdded>),
+    /// See [`recomputation`].
+    Recomputed,
+}
 
 /// Checks that a pipeline can be migrated now. It changes nothing.
 pub(super) async fn check(
@@ -71,6 +80,11 @@ pub(super) async fn run(
     (old, plan): (&CatalogEntry, &PhysicalPlan),
     added_partitions: Option<PartitionsAdded>,
 ) -> Result<Option<Notice>, Failure> {
+    // A stale row that has moved would look like a result.
+    if added_partitions.is_some() && old.statement.recomputes {
+        let message = format!("{} is computing its rows again: try again afterwards", old.statement.name);
+        return Err(Failure::new(ErrorKind::Retriable, message));
+    }
     // A pipeline from before feature level 6 gets cuts only from `UPGRADE`.
     let is_current = old.plan.as_ref().and_then(PhysicalPlan::graph).is_some_and(|graph| graph.limits.awaits_upstream);
     let gets_cuts = is_current && added_partitions.is_some() && crate::create::gets_cuts(&pipelines.server, plan);
@@ -78,7 +92,7 @@ pub(super) async fn run(
         (pipelines.server.image(), plan.with_cuts(plan.has_cuts() || has_cuts(&old.statement) || gets_cuts));
     let plan = &boundary::with_boundary_scans(&image, &pipelines.catalog(&image), &plan);
     check(pipelines, stored, old, plan).await?;
-    let delay = boxed(replace(pipelines, caller, stored, (old, plan), added_partitions)).await?;
+    let delay = boxed(replace(pipelines, caller, stored, (old, plan), State::Restored(added_partitions))).await?;
     if !old.statement.paused {
         return Ok(delay.map(|delay| Notice::new(Code::PipelineState, delay)));
     }
@@ -91,7 +105,7 @@ async fn replace(
     caller: &Caller,
     stored: &StoredStatement<'_>,
     (old, plan): (&CatalogEntry, &PhysicalPlan),
-    added_partitions: Option<PartitionsAdded>,
+    state: State,
 ) -> Result<Option<String>, Failure> {
     let (server, statement, image) = (&pipelines.server, &old.statement, pipelines.server.image());
     let output = topics::require(&image, &plan.output().topic)?;
@@ -103,7 +117,16 @@ async fn replace(
     let replaced = boxed(async {
         let start_savepoint = Some(savepoint::stop(pipelines, caller, statement, &savepoint_name).await?);
         let record = StoredStatement { start_savepoint, ..stored.clone() }.pipeline_record(name, plan)?;
-        let record = StatementStored { replaces: true, added_partitions, ..record };
+        let record = match state {
+            State::Recomputed => StatementStored { replaces: true, recomputes: true, ..record },
+            State::Restored(added_partitions) => {
+                // At its savepoint, a pipeline that recomputes has written all its rows.
+                let (coordinator, writers) = (server.node_id, statement.lineage.clone());
+                let cleanup =
+                    statement.recomputes.then(|| OutputCleanup { coordinator, writers, ..Default::default() });
+                StatementStored { replaces: true, added_partitions, cleanup, ..record }
+            }
+        };
         pipeline_topics::create_and_store(pipelines, caller, (&record, plan), options).await
     });
     let mut replaced = replaced.await;
@@ -116,6 +139,9 @@ async fn replace(
     }
     let mut is_finished = boxed(finish(pipelines, caller, &savepoint_name)).await;
     replaced.map_err(|reason| Failure::new(reason.kind(), format!("cannot migrate {name}: {reason}")))?;
+    if is_finished == Ok(false) {
+        is_finished = boxed(cleanup::finish(pipelines, name)).await.map(|_| false);
+    }
     if is_finished == Ok(false) {
         savepoint::wait_until_restored(server, name).await;
         is_finished = boxed(finish(pipelines, caller, &savepoint_name)).await;

@@ -244,6 +244,7 @@ pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
                 () = serve_requests(&pipelines, requests) => {}
                 () = completeness::track(&pipelines) => {}
                 () = migration::recover(&pipelines) => {}
+                () = migration::recomputation::finish_all(&pipelines) => {}
                 () = unused_topics::delete_periodically(&pipelines) => {}
                 () = crate::resolutions::import(&pipelines) => {}
                 () = crate::connectors::writers::correct_older(&pipelines) => {}

@@ -10,6 +10,7 @@ use super::json::Converter;
 use super::pgoutput::{Change, Relation, Transaction};
 use super::snapshot;
 use super::task::{Exit, Result, Task};
+use crate::postgres::types::Attribute;
 
 /// Why changes cannot be written.
 #[derive(Clone, Copy)]
@@ -36,12 +37,10 @@ impl<'a> Decoder<'a> {
 
     /// Sets the layout of the changes that follow.
     pub(super) async fn describe(&mut self, task: &mut Task<'a>, relation: &Relation<'_>) -> Result<()> {
-        let has = |name: &str, type_oid: u32| relation.columns.contains(&(name.as_bytes(), type_oid));
+        let has = |it: &Attribute| relation.columns.contains(&(it.name.as_bytes(), it.type_oid, it.type_modifier));
         // PostgreSQL repeats the layout after any DDL, which may have dropped the key, and for each partition.
         let is_repeated = self.writer.is_ok();
-        let is_outdated = |it: &&mut Capture| {
-            (is_repeated && it.relation.kind == 'r') || !it.present().all(|it| has(&it.name, it.type_oid))
-        };
+        let is_outdated = |it: &&mut Capture| (is_repeated && it.relation.kind == 'r') || !it.present().all(has);
         if let Some(capture) = self.capture.as_mut().filter(is_outdated) {
             *capture = task.inspect(self.table).await?;
         }
@@ -130,7 +129,7 @@ impl<'a> Decoder<'a> {
 
 /// The index of the field with this name, or else of one that differs in case.
 fn field(relation: &Relation<'_>, name: &str) -> Option<usize> {
-    let names = || relation.columns.iter().map(|(name, _)| *name);
+    let names = || relation.columns.iter().map(|(name, ..)| *name);
     let similar = || names().position(|it| it.eq_ignore_ascii_case(name.as_bytes()));
     names().position(|it| it == name.as_bytes()).or_else(similar)
 }

@@ -42,8 +42,8 @@ pub(super) struct Relation<'a> {
     pub(super) schema: &'a [u8],
     pub(super) name: &'a [u8],
     pub(super) has_full_identity: bool,
-    /// Names, and OIDs of types.
-    pub(super) columns: Vec<(&'a [u8], u32)>,
+    /// Names, and the OIDs and modifiers of types.
+    pub(super) columns: Vec<(&'a [u8], u32, i32)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,8 +119,8 @@ fn relation<'a>(input: &mut &'a [u8]) -> Option<Relation<'a>> {
     let mut columns = Vec::new();
     for _ in 0..input.try_get_u16().ok()? {
         let (_flags, name) = (input.try_get_u8().ok()?, string(input)?);
-        let (type_oid, _modifier) = (input.try_get_u32().ok()?, input.try_get_i32().ok()?);
-        columns.push((name, type_oid));
+        let (type_oid, modifier) = (input.try_get_u32().ok()?, input.try_get_i32().ok()?);
+        columns.push((name, type_oid, modifier));
     }
     Some(Relation { oid, schema, name, has_full_identity, columns })
 }

@@ -1,0 +1,115 @@
+//! A migration whose successor drops the state, and reads its sources again. A pipeline follows a connector's table in this
+//! way if its state cannot hold the new columns.
+//!
+//! The old rows stay in the output, and the successor overwrites them with its first whole cut. Any that remain are
+//! deleted afterwards, so no row that belongs to the result is ever missing.
+
+use std::time::Duration;
+
+use leat_admin::Caller;
+use leat_connector_api::Role;
+use leat_connector_api::descriptors::Descriptor;
+use leat_metadata::record::OutputCleaned;
+use leat_metadata::{Image, Kind};
+use leat_plan::PhysicalPlan;
+use leat_planner::compile::SourceKind;
+use leat_planner::notice::{Code, Notice};
+use leat_planner::optimize;
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, boundary};
+
+use super::State;
+use crate::connectors::writers;
+use crate::replace::conflict;
+use crate::stored::{StoredStatement, commit};
+use crate::topic_rows::{self, Deleter, Row};
+use crate::{Failure, boxed, restart, topics};
+
+/// How soon a broker looks for stale rows again, or notices that it leads the metadata.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Checks that `plan` computes the table that `old` has written, and that no reader sees it incomplete meanwhile.
+pub(crate) async fn check(
+    pipelines: &Pipelines,
+    catalog: &Catalog,
+    old: &CatalogEntry,
+    plan: &PhysicalPlan,
+) -> Result<(), Failure> {
+    let (server, image) = (&pipelines.server, pipelines.server.image());
+    let (output, plan) = (topics::require(&image, &plan.output().topic)?, with_boundaries(pipelines, plan));
+    let Some((before, after)) = old.plan.as_ref().and_then(PhysicalPlan::graph).zip(plan.graph()) else {
+        return Err(conflict("it needs UPGRADE"));
+    };
+    let reads_tables = plan
+        .sources()
+        .all(|source| catalog.definitions.get(&source.name).is_some_and(|it| it.kind == SourceKind::Table));
+    let is_posted = image.live_connectors().any(|connector| {
+        let is_message_sink = Descriptor::find(&connector.kind).is_some_and(|it| it.role == Role::MessageSink);
+        is_message_sink && connector.topic_id() == output.id
+    });
+    let reason = if !after.needs_cuts() || is_posted {
+        "its results would be sent twice"
+    } else if !reads_tables || after.boundary_scans.len() < plan.sources().count() {
+        "it reads something other than PostgreSQL's tables and views of them"
+    } else if after.depends_on_history() || !restart::reads_all_history(server, &plan).await? {
+        "its results depend on more than the current rows of its sources"
+    } else if !optimize::writes_same_keys(before, after) {
+        "its keys would change"
+    } else if catalog.writers(output.id).count() > 1 {
+        "another pipeline writes its output"
+    } else if old.statement.paused {
+        "it is paused"
+    } else {
+        return super::check(pipelines, &StoredStatement::of(server, &old.statement), old, &plan).await;
+    };
+    Err(conflict(reason))
+}
+
+fn with_boundaries(pipelines: &Pipelines, plan: &PhysicalPlan) -> PhysicalPlan {
+    let image = pipelines.server.image();
+    boundary::with_boundary_scans(&image, &pipelines.catalog(&image), &plan.with_cuts(true))
+}
+
+/// Replaces `old`, which has passed [`check`].
+pub(crate) async fn run(
+    pipelines: &Pipelines,
+    caller: &Caller,
+    stored: &StoredStatement<'_>,
+    (old, plan): (&CatalogEntry, &PhysicalPlan),
+) -> Result<Vec<Notice>, Failure> {
+    let plan = with_boundaries(pipelines, plan);
+    let delay = boxed(super::replace(pipelines, caller, stored, (old, &plan), State::Recomputed)).await?;
+    let recomputes = format!("{} computes its rows again, because its state has the old columns.", old.statement.name);
+    Ok(std::iter::once(recomputes).chain(delay).map(|it| Notice::new(Code::PipelineState, it)).collect())
+}
+
+/// On the metadata leader, deletes the stale rows of each pipeline that has caught up. Runs until the broker stops.
+pub(crate) async fn finish_all(pipelines: &Pipelines) {
+    let (server, mut metadata_changes) = (&pipelines.server, pipelines.server.applied());
+    let has_work = |image: &Image| image.statements().any(|it| it.recomputes);
+    while has_work(&server.image()) || metadata_changes.changed().await.is_ok() {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+        if !has_work(&server.image()) || !server.metadata.is_local_leader() {
+            continue;
+        }
+        for entry in pipelines.catalog(&server.image()).pipelines().filter(|it| it.statement.recomputes) {
+            if let Err(reason) = boxed(finish(pipelines, entry)).await {
+                tracing::debug!(pipeline = entry.statement.name, %reason, "could not delete stale rows; trying again");
+            }
+        }
+    }
+}
+
+async fn finish(pipelines: &Pipelines, entry: &CatalogEntry) -> Result<(), Failure> {
+    let (server, statement, image) = (&pipelines.server, &entry.statement, pipelines.server.image());
+    writers::catch_up(pipelines, entry, false).await?;
+    let plan = entry.plan.as_ref().ok_or_else(|| conflict("it does not compile"))?;
+    let (topic, is_stale) = (topics::require(&image, &plan.output().topic)?, |it| statement.lineage.contains(&it));
+    let select = |row: &Row, _| (!row.is_tombstone).then_some(0);
+    if !topic_rows::delete(pipelines, &mut Deleter::DryRun, topic, is_stale, select).await?.has_deleted {
+        let cleaned = OutputCleaned { name: statement.name.clone(), number: statement.number };
+        return commit(server, Kind::OutputCleaned(cleaned).into()).await;
+    }
+    // The pipeline must not write a key while that is deleted, and a migration has a step in which it waits.
+    let stored = StoredStatement { resolution: &statement.resolution, ..StoredStatement::of(server, statement) };
+    super::run(pipelines, &Caller::internal(), &stored, (entry, plan), None).await.map(drop)
+}
