@@ -202,7 +202,7 @@ impl Harness {
                 }
                 self.create_with_pipeline(plan, &definition)?;
             }
-            Action::Insert { plan, into } => {
+            Action::Insert { plan, into, .. } => {
                 let mut names = (1..).map(|number| format!("INSERT_{into}_{number}"));
                 let name = names.find(|name| self.running.iter().all(|running| running.pipeline.name != *name));
                 self.start_pipeline(&name.unwrap_or_default(), plan)?;

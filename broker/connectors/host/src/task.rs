@@ -193,6 +193,8 @@ impl Task {
                     () = source::report_progress(self, &live) => {}
                     () = self.next_cleanup(), if assignment.has(Dropped) => {}
                 }
+                drop(output);
+                source::wait_for_evolutions(self, driver, &live, log, gate).await;
             }
         }
         Ok(NextAttempt::AfterBackoff)

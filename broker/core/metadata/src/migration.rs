@@ -66,7 +66,8 @@ impl Image {
         let version = |statement: &Statement| (statement.number, statement.previous_generations.len());
         let stopped = self.statements.get(&record.name).filter(|it| version(it) == version(&savepoint.pipeline));
         let stopped = stopped.ok_or(RecordError::Invalid("the pipeline was dropped or replaced meanwhile"))?;
-        if stopped.paused {
+        // A successor that drops the state would not be paused again.
+        if stopped.paused || (record.recomputes && savepoint.pipeline.paused) {
             return Err(RecordError::Invalid("the pipeline was paused meanwhile: RESUME it, and try again"));
         }
         // A new partition got no barrier, so its stage has not stopped.

@@ -192,7 +192,7 @@ pub fn audit_entry(action: &Action) -> Option<(&'static str, Vec<&str>)> {
             let names = [definition.name.as_str(), &plan.output().topic].into_iter();
             ("CREATE AS SELECT", names.chain(sources(inputs)).collect())
         }
-        Action::Insert { plan, into } => {
+        Action::Insert { plan, into, .. } => {
             ("INSERT SELECT", [into.as_str()].into_iter().chain(sources(plan.sources())).collect())
         }
         Action::InsertValues { topic, .. } => ("INSERT VALUES", vec![topic]),

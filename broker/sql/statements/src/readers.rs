@@ -2,11 +2,15 @@
 //! columns by itself, so each one that compiles differently is replaced too.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use leat_admin::Caller;
 use leat_config::Overrides;
+use leat_connector_api::Role;
 use leat_metadata::record::StatementStored;
-use leat_metadata::{Record, SQL_REVISION_LEVEL, Statement};
+use leat_metadata::{ErrorKind, Image, Record, SQL_REVISION_LEVEL, Statement};
 use leat_plan::{ColumnOrigin, Encoding, Format, PhysicalPlan};
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX};
 use leat_planner::notice::{Code, Notice};
@@ -20,6 +24,8 @@ use super::replace::{self, Continuation, conflict};
 use super::stored::{StoredStatement, store_all, to_record};
 use super::{EventSender, Failure, ScriptError, boxed, migration, progress, resolutions, schemas};
 
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The pipelines that change with a statement.
 #[derive(Default)]
 pub(super) struct Readers {
@@ -29,6 +35,30 @@ pub(super) struct Readers {
     /// Committed together with the replacement.
     further_records: Vec<Record>,
     migrations: Vec<ReaderMigration>,
+    planned_with: PlannedWith,
+}
+
+/// The readers of a connector's table, and the tables that they read and write. A broker replaces such tables by itself, and a
+/// plan that is compiled with the old columns of one must not overwrite a plan with the new ones.
+#[derive(Default)]
+struct PlannedWith(BTreeMap<String, Arc<Statement>>);
+
+impl PlannedWith {
+    fn check(&self, image: &Image) -> Result<(), Failure> {
+        let is_same = |old: &Statement| {
+            image.statement(&old.name).is_some_and(|it| (&it.text, &it.plan) == (&old.text, &old.plan))
+        };
+        self.0.values().find(|old| !is_same(old)).map_or(Ok(()), |old| {
+            Err(Failure::new(ErrorKind::Retriable, format!("{} was changed meanwhile: try again", old.name)))
+        })
+    }
+
+    /// After a change of its own.
+    fn update(&mut self, image: &Image, name: &str) {
+        if let Some((old, new)) = self.0.get_mut(name).zip(image.statement(name)) {
+            *old = new.clone();
+        }
+    }
 }
 
 /// A reader whose new plan needs other state.
@@ -62,7 +92,15 @@ impl Readers {
         old: &Statement,
         new: &StoredStatement<'_>,
     ) -> Result<Readers, Failure> {
-        Readers::compile(pipelines, followers(pipelines, old, new).await?).await
+        let image = pipelines.server.image();
+        let followers = followers(pipelines, old, new).await?;
+        let tables = followers.graphs.iter().flat_map(|it| &it.plan).flat_map(|plan| {
+            plan.sources().map(|it| &it.name).chain([&plan.output().topic]).filter(|it| image.connector(it).is_some())
+        });
+        let names = tables.chain(followers.graphs.iter().map(|it| &it.statement.name));
+        let statements = names.filter(|_| image.connector(&old.name).is_some()).filter_map(|it| image.statement(it));
+        let planned_with = PlannedWith(statements.map(|it| (it.name.clone(), it.clone())).collect());
+        Ok(Readers { planned_with, ..Readers::compile(pipelines, followers).await? })
     }
 
     async fn compile(pipelines: &Pipelines, followers: Followers) -> Result<Readers, Failure> {
@@ -95,7 +133,7 @@ impl Readers {
 
     /// Runs the migrations before the replacement is committed. The readers' new columns are null until then.
     pub(super) async fn migrate_first(
-        self,
+        mut self,
         pipelines: &Pipelines,
         notices: &mut Vec<Notice>,
         out: &EventSender,
@@ -104,14 +142,33 @@ impl Readers {
             return Ok(self);
         }
         // A migrated pipeline writes its new columns at once, so its own readers come first.
-        commit_and_switch(pipelines, self.generations, Vec::new()).await?;
-        for migration in self.migrations.iter().rev() {
+        self.commit_and_switch(pipelines, Vec::new()).await?;
+        for migration in std::mem::take(&mut self.migrations).iter().rev() {
+            self.planned_with.check(&pipelines.server.image())?;
             if let Some(topics) = &migration.reader.statement.topics {
                 switch_readers(&pipelines.server, topics.output, &RefCell::default()).await?;
             }
             notices.extend(migration.run(pipelines, out).await?);
+            self.planned_with.update(&pipelines.server.image(), &migration.reader.statement.name);
         }
-        Ok(Readers { generations: Vec::new(), migrations: Vec::new(), ..self })
+        Ok(self)
+    }
+
+    /// Commits the generations, together with other records.
+    async fn commit_and_switch(&mut self, pipelines: &Pipelines, further_records: Vec<Record>) -> Result<(), Failure> {
+        let statements = std::mem::take(&mut self.generations);
+        let names = Vec::from_iter(statements.iter().filter(|it| it.pipeline.is_some()).map(|it| it.name.clone()));
+        let records = Vec::from_iter(statements.into_iter().map(to_record).chain(further_records));
+        if !self.planned_with.0.is_empty() {
+            pipelines.server.sync_image(METADATA_TIMEOUT).await?;
+            self.planned_with.check(&pipelines.server.image())?;
+        }
+        if !records.is_empty() {
+            store_all(pipelines, records).await?;
+        }
+        names.iter().for_each(|name| self.planned_with.update(&pipelines.server.image(), name));
+        progress::wait_until_switched(pipelines, &names).await;
+        Ok(())
     }
 
     pub(super) fn followed_by(mut self, further_records: Vec<Record>) -> Readers {
@@ -129,7 +186,8 @@ impl Readers {
     ) -> Result<(), ScriptError> {
         notices.append(&mut self.notices);
         self.generations.extend(records);
-        commit_and_switch(pipelines, self.generations, self.further_records).await?;
+        let further_records = std::mem::take(&mut self.further_records);
+        self.commit_and_switch(pipelines, further_records).await?;
         for migration in &self.migrations {
             let result = migration.run(pipelines, out).await;
             notices.extend(
@@ -138,20 +196,6 @@ impl Readers {
         }
         out.send_notices(notices).await
     }
-}
-
-async fn commit_and_switch(
-    pipelines: &Pipelines,
-    statements: Vec<StatementStored>,
-    further_records: Vec<Record>,
-) -> Result<(), Failure> {
-    let names = Vec::from_iter(statements.iter().filter(|it| it.pipeline.is_some()).map(|it| it.name.clone()));
-    let records = Vec::from_iter(statements.into_iter().map(to_record).chain(further_records));
-    if !records.is_empty() {
-        store_all(pipelines, records).await?;
-    }
-    progress::wait_until_switched(pipelines, &names).await;
-    Ok(())
 }
 
 /// A source can be replaced while a reader is created, so that neither statement is planned with the other.
@@ -269,6 +313,13 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
     // The connector has checked that the stored records fit the new types.
     let is_migrated =
         new_definition.is_some_and(|it| it.connector.is_some()) && server.image().level() >= SQL_REVISION_LEVEL;
+    let is_table_source =
+        is_migrated && new_definition.is_some_and(|it| it.connector_role() == Some(Role::TableSource));
+    // Only a new snapshot gives all rows of a view their new types.
+    let keeps_view = |(old, new): (&Definition, &Definition)| match is_table_source {
+        true => super::connectors::input::has_same_names(old, new),
+        false => is_migrated && keeps_columns((old, new)),
+    };
     let extends_sink = is_migrated
         && old_definition.zip(new_definition).is_some_and(|(old, new)| {
             let is_sink = new.connector_kind().is_some_and(|kind| !kind.is_source());
@@ -286,6 +337,13 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
             let sink = &reader.statement;
             match super::connectors::input::follow(pipelines, sink, sinks) {
                 Some(record) => sink_records.push((sink.number, record)),
+                // It would round or reject the values that a view computes.
+                None if is_table_source
+                    && sinks.0.sink_input().is_some_and(|it| it.source.name != *name)
+                    && super::connectors::input::has_same_names(sinks.0, sinks.1) =>
+                {
+                    return Err(would_change(reader, name).with_hint("Its target cannot get the new types."));
+                }
                 None => notices.push(keeps_old_columns(&sink.name, &conflict(format!("it is a sink of {name}")))),
             }
             continue;
@@ -298,8 +356,7 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
             // Its stored rows would lack the new values.
             _ if reader.definition().is_some_and(|it| it.is_materialized_view)
                 && !changes_delay
-                && !(is_migrated
-                    && definitions.is_some_and(|(old, new)| super::connectors::input::has_same_names(old, new))) =>
+                && !definitions.is_some_and(keeps_view) =>
             {
                 return Err(would_change(reader, name));
             }
@@ -342,11 +399,7 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
                         return Err(would_change(reader, name).with_hint(&format!("In its state, {reason}.")));
                     }
                     Err(_) => {
-                        let explain = |reason| {
-                            let hint = format!("Its state cannot follow, and it cannot be computed again: {reason}.");
-                            would_change(reader, name).with_hint(&hint)
-                        };
-                        boxed(recomputation::check(pipelines, &before, reader, plan)).await.map_err(explain)?;
+                        boxed(recomputation::check(pipelines, &before, reader, plan)).await?;
                         recomputed.push(reader.statement.number);
                     }
                 }
@@ -382,6 +435,13 @@ pub(super) fn format_mismatch((old, new): (&Definition, &Definition)) -> Option<
             new.topic
         )
     })
+}
+
+/// Whether the stored rows of one definition are those of another.
+fn keeps_columns((old, new): (&Definition, &Definition)) -> bool {
+    let columns =
+        |it: &Definition| Vec::from_iter(it.columns.iter().map(|it| (it.name.clone(), it.data_type.stored())));
+    columns(old) == columns(new)
 }
 
 fn only_changes_delay((old, new): (&Definition, &Definition)) -> bool {

@@ -1,8 +1,6 @@
 //! Finds and deletes the rows in an output topic by who has written them, which the producer ids of
 //! their batches show. Never deletes a key whose latest row is somebody else's.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use leat_formats::BATCH_BYTES_MAX;
 use leat_metadata::Topic;
@@ -13,20 +11,18 @@ use leat_protocol::partitioner;
 use leat_protocol::records::{self, BatchHeader, Builder};
 use leat_sql_runtime::connectors::{WRITER_HEADER, writer_of};
 use leat_sql_runtime::{Pipelines, records_from, tables};
-use leat_state::{Group, Store};
+use leat_state::{Entries, Group, Store};
 use leat_storage::GroupId;
 
 use super::fenced_writer::FencedWriter;
 use super::{Failure, values};
 
-/// The keys of the tombstones in one write have about this size.
-const BATCH_BYTES: usize = 256 << 10;
+/// The most keys of the tombstones in one write, and about their largest size.
+const PAGE_KEYS: usize = 2048;
+const BATCH_BYTES: usize = 128 << 10;
 
-/// The keys of rows are collected up to about this size, and then deleted.
-const PENDING_BYTES_MAX: usize = 16 << 20;
-
-/// The approximate memory of a collected key, apart from its bytes.
-const KEY_OVERHEAD_BYTES: usize = 64;
+/// Where the keys to delete are stored.
+const PENDING: Group<'static> = Group { table: 0, key: &[] };
 
 /// A record without its value.
 pub(super) struct Row {
@@ -134,49 +130,52 @@ pub(super) async fn delete(
 ) -> Result<Deletion, Failure> {
     let (server, mut deletion) = (&pipelines.server, Deletion::default());
     for group in partitions(topic) {
-        let (end_offset, _) = tables::catch_up(server, group).await?;
-        // Each pass collects keys until its memory is used. It then reads on as far as there can be
-        // foreign rows, because they may have replaced the collected ones.
-        let (mut collected_end, mut foreign_end) = (0, end_offset);
-        while collected_end < end_offset {
-            let (mut pending, mut pending_bytes) = (BTreeMap::<Vec<u8>, i64>::new(), 0);
-            let (mut offset, lookahead_end) = (collected_end, std::mem::take(&mut foreign_end));
-            while offset < end_offset && (pending_bytes <= PENDING_BYTES_MAX || offset < lookahead_end) {
-                let (collects, mut has_foreign_rows) = (pending_bytes <= PENDING_BYTES_MAX, false);
-                let visit = |row: Row| {
-                    let is_foreign = !row.is_tombstone && !row.writer.is_some_and(&is_own);
-                    has_foreign_rows |= is_foreign;
-                    let timestamp = if collects && !is_foreign { select(&row, group.partition) } else { None };
-                    let Some(key) = row.key else { return };
-                    let Some(timestamp) = timestamp else {
-                        pending.remove(&key[..]);
-                        return;
-                    };
-                    if pending.insert(key.to_vec(), timestamp).is_none() {
-                        pending_bytes += key.len() + KEY_OVERHEAD_BYTES;
-                    }
-                };
-                offset = read(server, group, offset, visit).await?.unwrap_or(end_offset);
-                if collects {
-                    collected_end = offset;
-                }
-                if has_foreign_rows {
-                    (foreign_end, deletion.has_foreign_rows) = (offset, true);
-                }
+        let (end_offset, mut offset) = (tables::catch_up(server, group).await?.0, 0);
+        // The timestamp of each key's tombstone.
+        let mut pending = Store::new(pipelines.backend.clone());
+        while offset < end_offset {
+            let mut rows = Vec::new();
+            offset = read(server, group, offset, |row| rows.push(row)).await?.unwrap_or(end_offset);
+            for row in rows {
+                let is_foreign = !row.is_tombstone && !row.writer.is_some_and(&is_own);
+                deletion.has_foreign_rows |= is_foreign;
+                let timestamp = if is_foreign { None } else { select(&row, group.partition) };
+                row.key.map_or(Ok(()), |key| set_pending(&mut pending, &key, timestamp))?;
             }
-            deletion.has_deleted |= !pending.is_empty();
+        }
+        let (mut page, mut cursor) = (Entries::default(), Vec::new());
+        loop {
+            let has_more = pending.scan(PENDING, &cursor, PAGE_KEYS, &mut page).map_err(StageError::from)?;
+            deletion.has_deleted |= !page.is_empty();
             let (mut batch, mut batch_bytes) = (Vec::new(), 0);
-            while let Some((key, at)) = pending.pop_first() {
-                batch_bytes += key.len() + KEY_OVERHEAD_BYTES;
-                batch.push(NewRecord { key: Some(key), value: None, timestamp: Some(at) });
-                if batch_bytes >= BATCH_BYTES || pending.is_empty() {
+            for (key, at) in page.iter() {
+                let timestamp = at.try_into().ok().map(i64::from_be_bytes);
+                batch.push(NewRecord { key: Some(key.to_vec()), value: None, timestamp });
+                batch_bytes += key.len();
+                if batch_bytes >= BATCH_BYTES {
                     write(pipelines, writer, group, &batch).await?;
                     (batch, batch_bytes) = (Vec::new(), 0);
                 }
             }
+            if !batch.is_empty() {
+                write(pipelines, writer, group, &batch).await?;
+            }
+            let Some((last, _)) = page.last().filter(|_| has_more) else { break };
+            cursor = [last, &[0]].concat();
         }
     }
     Ok(deletion)
+}
+
+fn set_pending(pending: &mut Store, key: &[u8], timestamp: Option<i64>) -> Result<(), StageError> {
+    match timestamp {
+        Some(timestamp) => pending.put(PENDING, key, &timestamp.to_be_bytes())?,
+        None => pending.delete(PENDING, key)?,
+    }
+    if pending.needs_maintenance() {
+        pending.maintain()?;
+    }
+    Ok(())
 }
 
 async fn write(

@@ -327,7 +327,7 @@ def test_a_schema_change_is_followed_or_stops_only_its_table(rig: Rig) -> None:
     for change, cause in (
         ("ALTER TYPE letter RENAME VALUE 'a' TO 'z'", "enum"),
         ("ALTER TABLE t ALTER id TYPE int USING id + 10", "rewritten"),
-        ("ALTER TABLE t ALTER id TYPE bigint; INSERT INTO t VALUES (5, 'b')", "column id"),
+        ("ALTER TABLE t ALTER id TYPE smallint; INSERT INTO t VALUES (5, 'b')", "column id"),
         ("ALTER TABLE t DROP v, ADD v letter", "column v"),
     ):
         rig.db.execute(change)

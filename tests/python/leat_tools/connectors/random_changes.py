@@ -44,7 +44,8 @@ class Run:
     def __init__(self, rig: Rig, seed: int) -> None:
         self.draw, self.source, self.db, self.leat = random.Random(seed), Source(rig), rig.db, rig.leat
         self.name, self.amount_max, self.partitions, self.paused = "name", 100, [0], set[str]()
-        self.migrations = [self.widen, self.rename, self.drop_unused, self.add_column, self.change_to_text]
+        self.places = 2
+        self.migrations = [self.widen, self.add_places, self.rename, self.drop_unused, self.add_column, self.change_to_text]
         self.db.execute(SCHEMA + "".join(f"; INSERT INTO {name} VALUES ({row})" for name, row in OWN_ROWS.items()))
         for name in "customers", "orders":
             self.source.read(name)
@@ -70,12 +71,22 @@ class Run:
             self.migrations.pop(self.draw.randrange(len(self.migrations)))()
 
     def widen(self) -> None:
-        self.db.execute("ALTER TABLE orders ALTER amount TYPE numeric(12, 2)")
         self.amount_max = 5000
+        self.alter_amount()
         self.write()
         if self.draw.randrange(2):
             self.resume()
+            self.leat.sql("".join(sink(name, name).replace("CREATE", "CREATE OR REPLACE") for name in ("large", "totals")))
             replace(self.leat, "orders")
+
+    def add_places(self) -> None:
+        self.places = 4
+        self.db.execute("ALTER TABLE totals ALTER total TYPE numeric(38, 4); ALTER TABLE large ALTER amount TYPE numeric(14, 4)")
+        self.alter_amount()
+        self.db.execute("UPDATE orders SET amount = amount + 0.0001 WHERE id % 2 = 0")
+
+    def alter_amount(self) -> None:
+        self.db.execute(f"ALTER TABLE orders ALTER amount TYPE numeric({(10 if self.amount_max > 100 else 3) + self.places}, {self.places})")
 
     def rename(self) -> None:
         self.db.execute("ALTER TABLE customers RENAME name TO title")

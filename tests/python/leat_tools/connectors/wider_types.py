@@ -7,6 +7,7 @@ from ..wait import wait_until
 from .own_rows import sink
 from .postgres_source import Source
 from .rig import Rig
+from .schema_changes import replace
 
 QUERIES = {
     "filtered": "SELECT id, n FROM t WHERE n / 2 < 1.5",
@@ -97,6 +98,82 @@ def test_kills_during_the_change_leave_no_stale_row(rig: Rig) -> None:
         wait_until("the source has followed", lambda: f"DECIMAL({20 + step}" in str(leat.sql("DESCRIBE t")))
         pipelines.check()
     pipelines.check_marks()
+
+
+def test_smoke_tables_that_are_altered_together_or_in_turn_follow(rig: Rig) -> None:
+    pipelines, db = Pipelines(rig, "int", {name: QUERIES[name] for name in ("product", "joined", "chained")}), rig.db
+    db.execute(f"""
+        BEGIN; DROP VIEW sums; ALTER TABLE u ALTER n TYPE numeric(12, 1); ALTER TABLE t ALTER n TYPE numeric(12, 1);
+        UPDATE u SET n = n + 0.5; UPDATE t SET n = n + 0.1; CREATE VIEW sums AS {SUMS}; COMMIT""")
+    pipelines.check()
+    for scale, delay_s in (2, 0.3), (3, 1):
+        db.execute(f"ALTER TABLE u ALTER n TYPE numeric({12 + scale}, {scale}); UPDATE u SET n = n + 1e-{scale}")
+        time.sleep(delay_s)
+        pipelines.widen(f"numeric({12 + scale}, {scale})")
+        db.execute(f"UPDATE t SET n = n + 1e-{scale}")
+        pipelines.check()
+    pipelines.check_marks()
+    assert not any("cannot follow" in log for log in rig.logs().values())
+
+
+def test_a_replacement_by_hand_can_meet_that_of_the_source(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n numeric(5, 1)", "VALUES (1, 1), (2, 2)")
+    source.read("t")
+    query = "SELECT a.id, SUM(b.n) FROM t a JOIN t b ON a.id = b.id GROUP BY a.id"
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, total numeric(20, 1))")
+    leat.sql(sink("o", "o") + f"INSERT INTO o {query}")
+    for scale in range(2, 12):
+        db.execute(f"ALTER TABLE o ALTER total TYPE numeric(38, {scale}); ALTER TABLE t ALTER n TYPE numeric({4 + scale}, {scale})")
+        db.execute(f"UPDATE t SET n = n + 1e-{scale}")
+        time.sleep(0.03 * (scale - 2))
+        replace(leat, "t")
+        leat.sql(sink("o", "o").replace("CREATE", "CREATE OR REPLACE"))
+        db.execute("UPDATE t SET n = n + 1")
+        db.wait_rows("TABLE o ORDER BY 1", db.execute(f"{query} ORDER BY 1"))
+
+
+def test_a_sink_gets_the_places_of_its_query(rig: Rig) -> None:
+    pipelines, db = Pipelines(rig, "int", {}), rig.db
+    query = "SELECT u, SUM(n), MAX(n) FROM t GROUP BY u"
+    for name in "altered", "unaltered":
+        db.execute(f"CREATE TABLE {name} (u int PRIMARY KEY, total bigint, largest int)")
+        rig.leat.sql(sink(name, name) + f"INSERT INTO {name} {query}")
+    db.execute("ALTER TABLE altered ALTER total TYPE numeric, ALTER largest TYPE numeric")
+    for new, value in ("numeric(14, 2)", "10.25"), ("numeric(16, 4)", "20.0001"):
+        pipelines.widen(new)
+        db.execute(f"UPDATE t SET n = {value} WHERE id = 1; UPDATE t SET n = n + 1 WHERE id = 3")
+        db.wait_rows("TABLE altered ORDER BY 1", db.execute(f"{query} ORDER BY 1"))
+        db.wait_rows("SELECT * FROM unaltered WHERE u = 2", db.execute(f"{query} HAVING u = 2"))
+
+
+def test_a_table_without_a_key_follows(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "n int", "VALUES (1), (1), (2)")
+    source.read("t")
+    leat.sql("CREATE MATERIALIZED VIEW total AS SELECT SUM(n) AS n, COUNT(*) AS c FROM t")
+    leat.wait_rows("SELECT n, c FROM total", [[4, 3]])
+    db.execute(f"ALTER TABLE t ALTER n TYPE bigint; INSERT INTO t VALUES ({2**40}); DELETE FROM t WHERE n = 2")
+    leat.wait_rows("SELECT n::bigint, c FROM total", [[2**40 + 2, 3]])
+
+
+def test_a_row_whose_result_fails_stays_through_the_change(rig: Rig) -> None:
+    pipelines, db = Pipelines(rig, "int", {"ratio": "SELECT u, 12 / SUM(n) FROM t GROUP BY u"}), rig.db
+    db.execute("UPDATE t SET n = 0 WHERE u = 1")
+    rig.leat.wait_rows("SELECT n FROM sums WHERE u = 1", [[0]])
+    pipelines.widen("numeric(14, 2)")
+    wait_until("the old rows are kept", lambda: any("keeps the old rows" in log for log in rig.logs().values()))
+    db.execute("UPDATE t SET n = 8 WHERE u = 2")
+    db.wait_rows("SELECT id, n, mark FROM ratio WHERE id IN (1, 2) ORDER BY 1", [(1, 4, "kept"), (2, 1.5, None)])
+
+
+def test_a_sink_of_a_view_gets_the_places_of_a_sum(rig: Rig) -> None:
+    pipelines, db = Pipelines(rig, "numeric(5, 2)", {}), rig.db
+    db.execute("CREATE TABLE direct (u int PRIMARY KEY, n numeric)")
+    rig.leat.sql(sink("direct FROM sums", "direct"))
+    pipelines.widen("numeric(12, 4)")
+    db.execute("UPDATE t SET n = n + 1000.0001")
+    db.wait_rows("TABLE direct ORDER BY 1", db.execute("TABLE sums ORDER BY 1"))
 
 
 def test_a_pipeline_that_would_post_its_rows_again_keeps_the_source_from_following(rig: Rig) -> None:

@@ -12,6 +12,7 @@ use leat_client::{Header, ProducerRecord};
 use leat_connector_api::{Column, Record, Result, Source, SourceOutput};
 use leat_metadata::{Connector, SQL_REVISION_LEVEL};
 use leat_node::clock::timestamp_ms;
+use leat_protocol::Uuid;
 use leat_sql_runtime::boundary::Gate;
 use leat_sql_runtime::connectors::evolution::{Evolution, Outcome};
 use leat_storage::GroupId;
@@ -24,6 +25,8 @@ use crate::key_set::KeySet;
 use crate::state::{StateLog, moved};
 use crate::task::{Task, unresolved_table};
 use crate::topic::{Topic, batch_bytes, header};
+
+const EVOLUTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Keys and values share allocations of this size.
 const BLOCK_BYTES: usize = 64 << 10;
@@ -71,9 +74,30 @@ pub(crate) struct Output<'a, 't> {
 pub(crate) fn gate(task: &Task, driver: &dyn Source, connectors: &[&Connector], log: &StateLog<'_>) -> Result<Gate> {
     let topics = connectors.iter().map(|it| it.topic_id());
     let mut gate = task.pipelines.gates.register(topics, task.group, log.leader_epoch().ok_or_else(moved)?);
-    let complete = connectors.iter().filter(|it| driver.is_at_boundary(&unresolved_table(it), &log.position()));
-    gate.open(complete.map(|it| it.topic_id()));
+    gate.open(topics_at_boundary(driver, connectors, log));
     Ok(gate)
+}
+
+fn topics_at_boundary(driver: &dyn Source, connectors: &[&Connector], log: &StateLog<'_>) -> Vec<Uuid> {
+    let complete = connectors.iter().filter(|it| driver.is_at_boundary(&unresolved_table(it), &log.position()));
+    complete.map(|it| it.topic_id()).collect()
+}
+
+/// Waits while a table gets other columns. That migrates its readers, which must not wait for a boundary in turn.
+pub(crate) async fn wait_for_evolutions(
+    task: &Task,
+    driver: &dyn Source,
+    connectors: &[&Connector],
+    log: &StateLog<'_>,
+    gate: &mut Gate,
+) {
+    let is_pending = || connectors.iter().any(|it| task.pipelines.connectors.evolutions.is_pending(it.id()));
+    if is_pending() {
+        gate.halt(topics_at_boundary(driver, connectors, log)).await;
+    }
+    while is_pending() {
+        tokio::time::sleep(EVOLUTION_POLL_INTERVAL).await;
+    }
 }
 
 impl<'a, 't> Output<'a, 't> {

@@ -169,6 +169,8 @@ pub enum Action {
         plan: PhysicalPlan,
         /// The name of the target stream.
         into: String,
+        /// For a connector's table: its written columns, with the types that their values have before they are assigned.
+        selected: Vec<(String, leat_values::value::Type)>,
     },
     /// Write records to a topic.
     InsertValues {

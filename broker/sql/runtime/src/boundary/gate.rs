@@ -42,6 +42,8 @@ struct Shared {
     has_ended: AtomicBool,
     /// It is open only because the writer cannot complete its unit.
     is_halted: AtomicBool,
+    /// The topics that are not at the boundary will not get there.
+    is_stuck: AtomicBool,
     /// A request of [`Moment::BeforePause`] has passed.
     is_pausing: AtomicBool,
     /// A sequencer's cut barriers, and those that are awaited: by a request, or so far only by a hold of the clock.
@@ -90,6 +92,7 @@ impl Gates {
             leader_epoch,
             has_ended: AtomicBool::default(),
             is_halted: AtomicBool::default(),
+            is_stuck: AtomicBool::default(),
             is_pausing: AtomicBool::default(),
             barriers: watch::Sender::default(),
             awaited_barriers: watch::Sender::default(),
@@ -151,7 +154,8 @@ impl Gates {
             return Ok(None);
         }
         if !topics.iter().all(|topic| guard.contains(topic)) {
-            return Err(unavailable("its snapshot is not complete"));
+            let is_stuck = gate.is_stuck.load(Ordering::SeqCst);
+            return if is_stuck { Ok(None) } else { Err(unavailable("its snapshot is not complete")) };
         }
         // Its release may have been committed before the request arrived.
         check_barrier()?;
@@ -188,6 +192,13 @@ impl Gate {
         if let Some(mut closure) = self.closure.take() {
             *closure = topics.into_iter().collect();
         }
+    }
+
+    /// Opens it for good. For any other than these topics, the writer has halted.
+    pub async fn halt(&mut self, topics: impl IntoIterator<Item = Uuid>) {
+        self.close().await;
+        self.shared.is_stuck.store(true, Ordering::SeqCst);
+        self.open(topics);
     }
 
     /// Lets the waiting requests through, or with `is_halted` turns them away.

@@ -78,6 +78,14 @@ impl Evolutions {
         }
     }
 
+    /// Whether the first attempt at a request of a connector is in progress.
+    pub fn is_pending(&self, connector: Uuid) -> bool {
+        self.requests
+            .lock()
+            .get(&connector)
+            .is_some_and(|all| all.iter().any(|it| it.is_pending && it.outcome.is_none()))
+    }
+
     /// Waits for a pending request.
     pub async fn next(&self) -> (Connector, Evolution) {
         loop {

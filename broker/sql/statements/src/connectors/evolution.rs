@@ -4,12 +4,14 @@ use leat_admin::authentication::Session;
 use leat_admin::{Caller, Meter};
 use leat_connector_api::Column;
 use leat_metadata::{Connector, ErrorKind, Image, Statement};
-use leat_planner::compile::Definition;
+use leat_planner::compile::{Action, Definition};
 use leat_planner::sql;
-use leat_sql_catalog::{CatalogError, types_of};
+use leat_sql_catalog::{CatalogError, recompile, types_of};
 use leat_sql_runtime::connectors::evolution::Evolution;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, connectors};
+use leat_values::decimal::DIGITS_MAX;
 use leat_values::logical::LogicalType;
+use leat_values::value::Type;
 use tokio::sync::mpsc;
 
 use super::conflict;
@@ -59,7 +61,7 @@ async fn evolve(pipelines: &Pipelines, connector: &Connector, evolution: Evoluti
     for (sink, text) in sink_statements(pipelines, &catalog, (&entry.statement, &text), (&old, &columns))? {
         let Some(connector) = image.connector(&sink.name) else { continue };
         let Err(reason) = boxed(replace(pipelines, connector, &sink, &text)).await else { continue };
-        if !is_current(&pipelines.server.image(), connector) {
+        if reason.kind() == ErrorKind::Retriable || !is_current(&pipelines.server.image(), connector) {
             return Err(Failure::new(ErrorKind::Retriable, reason.message));
         }
         // Its pipeline rejects a value that does not fit, but would omit a column without a sign.
@@ -95,7 +97,7 @@ fn check_follows_schemas(catalog: &Catalog, sink: &CatalogEntry, definition: &De
 }
 
 /// The new texts of the sinks that pipelines write from a source. A column with the name and type of a widened one is
-/// widened too. The added columns go to a sink whose `INSERT INTO` would no longer compile without them.
+/// widened too, and so is one that would round a result. The added columns go to a sink whose `INSERT INTO` would no longer compile without them.
 fn sink_statements(
     pipelines: &Pipelines,
     catalog: &Catalog,
@@ -103,7 +105,8 @@ fn sink_statements(
     (old, new): (&Columns, &Columns),
 ) -> Result<Vec<(Statement, String)>, Failure> {
     let (image, mut statements) = (pipelines.server.image(), Vec::new());
-    let after = catalog.before_change(source).with_change(&Statement { text: text.to_owned(), ..source.clone() });
+    let unchanged = catalog.before_change(source);
+    let after = unchanged.with_change(&Statement { text: text.to_owned(), ..source.clone() });
     let readers = catalog.dependents(source);
     for sink in image.live_connectors().filter(|it| !connectors::is_inherited(&pipelines.server, it)) {
         let writers = catalog.writers(sink.topic_id()).map(|it| it.statement.number);
@@ -120,6 +123,15 @@ fn sink_statements(
             wider.filter(|it| fits(&it.1)).unwrap_or(column).clone()
         };
         let mut columns = Vec::from_iter(before.iter().enumerate().map(widened));
+        for writer in writers.iter().filter(|_| !keeps_scale).filter_map(|&it| catalog.by_number(it)) {
+            let [old, new] = [&unchanged, &after].map(|it| selected_types(it, &writer.statement));
+            for ((name, new), _) in new.iter().zip(&old).filter(|(new, old)| new != old) {
+                let index = columns.iter().position(|it| it.0 == *name).filter(|index| !key.contains(index));
+                if let Some((_, column)) = index.map(|index| &mut columns[index]) {
+                    *column = with_places_of(column, new).unwrap_or_else(|| column.clone());
+                }
+            }
+        }
         if writers.iter().any(|&it| after.by_number(it).is_some_and(|it| it.recompiled_plan().is_err())) {
             let is_missing = |added: &&(String, _)| before.iter().all(|it| !it.0.eq_ignore_ascii_case(&added.0));
             columns.extend(new.iter().skip(old.len()).filter(is_missing).cloned());
@@ -130,6 +142,20 @@ fn sink_statements(
         }
     }
     Ok(statements)
+}
+
+fn selected_types(catalog: &Catalog, insert: &Statement) -> Vec<(String, Type)> {
+    match recompile(&insert.text, &insert.settings, &catalog.definitions) {
+        Ok(Action::Insert { selected, .. }) => selected,
+        _ => Vec::new(),
+    }
+}
+
+/// The type that holds a column's values and a decimal's, if the column would round that.
+fn with_places_of(column: &LogicalType, decimal: &Type) -> Option<LogicalType> {
+    let &Type::Decimal(precision, scale) = decimal else { return None };
+    let (digits, _) = column.digits_and_places().filter(|(_, places)| *places < scale)?;
+    Some(LogicalType::Decimal(DIGITS_MAX.min(precision.max(digits + scale)), scale))
 }
 
 async fn replace(pipelines: &Pipelines, connector: &Connector, old: &Statement, text: &str) -> Result<(), Failure> {

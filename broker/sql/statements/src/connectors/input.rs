@@ -61,9 +61,12 @@ pub(crate) fn follow(
     sink: &Statement,
     (old, new): (&Definition, &Definition),
 ) -> Option<StatementStored> {
-    if !(new.connector_kind()?.evolves_target || has_same_names(old, new))
-        || super::table::incompatible_part(old, new, true).is_some()
-    {
+    let can_follow = match new.connector_kind()?.evolves_target {
+        true => super::table::incompatible_part(old, new, true).is_none(),
+        // Its input writes all rows again.
+        false => has_same_names(old, new) && super::table::changed_layout(old, new, true).is_none(),
+    };
+    if !can_follow {
         return None;
     }
     let old_columns = old.physical_columns().0;

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use leat_connector_api::{Column, Context, Descriptor, Dialer, Driver, Error, Reporter, Role, Table};
 use leat_metadata::record::StatementStored;
-use leat_metadata::{Connector, ConnectorState, ErrorKind, SQL_REVISION_LEVEL, SealedOptions};
+use leat_metadata::{Connector, ConnectorState, ErrorKind, Image, SQL_REVISION_LEVEL, SealedOptions};
 use leat_planner::compile::{self, Action, Definition, TABLE_OPTIONS};
 use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Define, Setting, Statement, StatementKind};
 use leat_protocol::Uuid;
 use leat_sql_catalog::{CatalogError, recompile, types_of};
 use leat_sql_runtime::{CatalogEntry, Pipelines, connectors};
+use leat_values::decimal::DIGITS_MAX;
 use leat_values::logical::LogicalType;
 
 use super::options::{OptionChange, redacted};
@@ -26,8 +27,40 @@ use crate::{Event, EventSender, Failure, ScriptError, boxed};
 /// How long a driver can take to check the other system.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How often, and after how long, a replacement is repeated that has met another one, such as a source's own.
+const ATTEMPTS_MAX: u32 = 8;
+const RETRY_BACKOFF: Duration = Duration::from_millis(300);
+
 /// `CREATE [OR REPLACE] TABLE`. Only `define` has the secrets.
 pub(crate) async fn create(
+    pipelines: &Pipelines,
+    stored: &StoredStatement<'_>,
+    define: &Define,
+    declared: Definition,
+    replaces: bool,
+    out: &EventSender,
+) -> Result<(), ScriptError> {
+    let is_migrating = |image: &Image| image.savepoints().any(|it| it.coordinator.is_some());
+    let mut attempts = 1;
+    loop {
+        let before = pipelines.server.image();
+        let result = boxed(try_create(pipelines, stored, define, declared.clone(), replaces, out)).await;
+        let after = pipelines.server.image();
+        let is_contended = is_migrating(&before) || is_migrating(&after) || !before.has_same_statements(&after);
+        if result.is_ok()
+            || !replaces
+            || !is_contended
+            || attempts == ATTEMPTS_MAX
+            || check_unchanged(pipelines, out).is_err()
+        {
+            return result;
+        }
+        tokio::time::sleep(RETRY_BACKOFF * attempts).await;
+        attempts += 1;
+    }
+}
+
+async fn try_create(
     pipelines: &Pipelines,
     stored: &StoredStatement<'_>,
     define: &Define,
@@ -150,22 +183,37 @@ fn check_unchanged(pipelines: &Pipelines, out: &EventSender) -> Result<(), Failu
 
 /// What prevents `new` from continuing with the topic of `old`.
 pub(super) fn incompatible_part(old: &Definition, new: &Definition, can_widen: bool) -> Option<String> {
+    let [(old_columns, _), (columns, _)] = [old, new].map(Definition::physical_columns);
+    let is_sink = new.connector_kind().is_some_and(|it| !it.is_source() && !it.evolves_target);
+    // A sum that gains places loses digits before the point.
+    let gains_places = |old: &LogicalType, new: &LogicalType| {
+        let is_larger = |scale| old.digits_and_places().is_some_and(|(_, places)| places < scale);
+        can_widen && is_sink && matches!(*new, LogicalType::Decimal(DIGITS_MAX, scale) if is_larger(scale))
+    };
+    let fits = |old: &LogicalType, new: &LogicalType| follows(old, new, can_widen) || gains_places(old, new);
+    let is_narrowed = |new: &&(String, _)| old_columns.iter().any(|old| old.0 == new.0 && !fits(&old.1, &new.1));
+    // A queue's messages are stored as they arrive, whatever the columns are.
+    let narrowed = columns.iter().find(is_narrowed).filter(|_| new.connector_role() != Some(Role::MessageSource));
+    changed_layout(old, new, can_widen).map(str::to_owned).or(narrowed.map(|it| format!("type of '{}'", it.0)))
+}
+
+fn follows(old: &LogicalType, new: &LogicalType, can_widen: bool) -> bool {
+    old == new || (can_widen && new.is_wider_than(old))
+}
+
+/// Like [`incompatible_part`], without the types of other columns than the key's.
+pub(super) fn changed_layout(old: &Definition, new: &Definition, can_widen: bool) -> Option<&'static str> {
     let [(old_columns, old_key), (columns, key)] = [old, new].map(Definition::physical_columns);
-    let follows = |old: &LogicalType, new: &LogicalType| old == new || (can_widen && new.is_wider_than(old));
     // The text of a key must stay the same.
     let is_same_key = |(&old, &new): (&usize, &usize)| {
         let ((old_name, old), (name, new)) = (&old_columns[old], &columns[new]);
-        old_name == name && (old == new || (follows(old, new) && new.has_text_of(old)))
+        old_name == name && (old == new || (follows(old, new, can_widen) && new.has_text_of(old)))
     };
     if old_key.len() != key.len() || !old_key.iter().zip(&key).all(is_same_key) {
-        return Some("primary key".to_owned());
+        return Some("primary key");
     }
-    if (old.partitions, old.replicas, old.retention_ms) != (new.partitions, new.replicas, new.retention_ms) {
-        return Some("partitions, replicas and retention_ms".to_owned());
-    }
-    // A queue's messages are stored as they arrive, whatever the columns are.
-    let retyped = columns.iter().find(|new| old_columns.iter().any(|old| old.0 == new.0 && !follows(&old.1, &new.1)));
-    retyped.filter(|_| new.connector_role() != Some(Role::MessageSource)).map(|it| format!("type of '{}'", it.0))
+    ((old.partitions, old.replicas, old.retention_ms) != (new.partitions, new.replicas, new.retention_ms))
+        .then_some("partitions, replicas and retention_ms")
 }
 
 /// `ALTER TABLE ... SET`.

@@ -10,7 +10,7 @@ mod rows;
 use std::time::{Duration, Instant};
 
 use leat_admin::Caller;
-use leat_metadata::record::{OutputCleanup, PartitionsAdded, ReasonCode, SavepointRestored, StatementStored};
+use leat_metadata::record::{PartitionsAdded, ReasonCode, SavepointRestored, StatementStored};
 use leat_metadata::{ErrorKind, Image, Kind, OUTPUT_RESTORE, Savepoint};
 use leat_node::clock::now_ms;
 use leat_plan::PhysicalPlan;
@@ -18,7 +18,7 @@ use leat_plan::graph::NodeKind;
 use leat_planner::compile::Action;
 use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::{AuthContext, authorize_statement};
-use leat_sql_runtime::{CatalogEntry, PipelineState, Pipelines, boundary, has_fault};
+use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, boundary, has_fault};
 
 pub(super) use self::rescale::{added_partitions, updates_rows};
 use super::pipeline_topics::{self, TopicOptions};
@@ -49,7 +49,7 @@ pub(super) async fn check(
     let (server, name) = (&pipelines.server, &old.statement.name);
     let (config, image) = (server.config(), server.image());
     let catalog = pipelines.catalog(&image);
-    control::require_progress(pipelines, &catalog, name).await?;
+    require_progress(pipelines, &catalog, name).await?;
     // Another migration would not know that the pipeline is to be paused again.
     if image
         .savepoint_by_number(old.statement.savepoint)
@@ -64,11 +64,21 @@ pub(super) async fn check(
         return Err(Failure::new(ErrorKind::Conflict, message));
     }
     // Like a second writer of the output, the successor needs an internal topic with another name.
-    let second_writer = Action::Insert { plan: plan.clone(), into: name.clone() };
+    let second_writer = Action::Insert { plan: plan.clone(), into: name.clone(), selected: Vec::new() };
     let auth = stored.owner.map(|owner| AuthContext { config: &config, image: &image, client: owner.client() });
     Ok(auth
         .filter(|auth| !auth.is_admin())
         .map_or(Ok(()), |auth| authorize_statement(auth, &catalog, &second_writer))?)
+}
+
+/// A source that waits for the migration of its readers stalls them, but not their savepoints.
+async fn require_progress(pipelines: &Pipelines, catalog: &Catalog, name: &str) -> Result<(), Failure> {
+    let is_awaited =
+        pipelines.server.image().live_connectors().any(|it| pipelines.connectors.evolutions.is_pending(it.id()));
+    match control::require_progress(pipelines, catalog, name).await {
+        Err(stall) if is_awaited && stall.kind() == ErrorKind::Retriable => Ok(()),
+        result => result,
+    }
 }
 
 /// Replaces `old`, which continues unchanged after an error. Returns a notice if the new pipeline has
@@ -120,10 +130,7 @@ async fn replace(
         let record = match state {
             State::Recomputed => StatementStored { replaces: true, recomputes: true, ..record },
             State::Restored(added_partitions) => {
-                // At its savepoint, a pipeline that recomputes has written all its rows.
-                let (coordinator, writers) = (server.node_id, statement.lineage.clone());
-                let cleanup =
-                    statement.recomputes.then(|| OutputCleanup { coordinator, writers, ..Default::default() });
+                let cleanup = boxed(recomputation::cleanup(server, old)).await?;
                 StatementStored { replaces: true, added_partitions, cleanup, ..record }
             }
         };
@@ -148,7 +155,7 @@ async fn replace(
     }
     // The brokers count a long restore as a stall, until their next check.
     let (catalog, deadline) = (pipelines.catalog(&server.image()), Instant::now() + START_TIMEOUT);
-    while Instant::now() < deadline && control::require_progress(pipelines, &catalog, name).await.is_err() {
+    while Instant::now() < deadline && require_progress(pipelines, &catalog, name).await.is_err() {
         tokio::time::sleep(START_POLL_INTERVAL).await;
     }
     let took_ms = started_at.elapsed().as_millis();

@@ -9,8 +9,9 @@ use std::time::Duration;
 use leat_admin::Caller;
 use leat_connector_api::Role;
 use leat_connector_api::descriptors::Descriptor;
-use leat_metadata::record::OutputCleaned;
+use leat_metadata::record::{OutputCleaned, OutputCleanup};
 use leat_metadata::{Image, Kind};
+use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
 use leat_planner::compile::SourceKind;
 use leat_planner::notice::{Code, Notice};
@@ -34,10 +35,10 @@ pub(crate) async fn check(
     old: &CatalogEntry,
     plan: &PhysicalPlan,
 ) -> Result<(), Failure> {
-    let (server, image) = (&pipelines.server, pipelines.server.image());
+    let (server, image, name) = (&pipelines.server, pipelines.server.image(), &old.statement.name);
     let (output, plan) = (topics::require(&image, &plan.output().topic)?, with_boundaries(pipelines, plan));
     let Some((before, after)) = old.plan.as_ref().and_then(PhysicalPlan::graph).zip(plan.graph()) else {
-        return Err(conflict("it needs UPGRADE"));
+        return Err(conflict(format!("the state of {name} cannot hold the new columns: UPGRADE it first")));
     };
     let reads_tables = plan
         .sources()
@@ -53,15 +54,17 @@ pub(crate) async fn check(
     } else if after.depends_on_history() || !restart::reads_all_history(server, &plan).await? {
         "its results depend on more than the current rows of its sources"
     } else if !optimize::writes_same_keys(before, after) {
-        "its keys would change"
+        "the type of its key would change"
     } else if catalog.writers(output.id).count() > 1 {
         "another pipeline writes its output"
     } else if old.statement.paused {
-        "it is paused"
+        return Err(conflict(format!("{name} is paused, and has to compute its rows again: RESUME it first")));
     } else {
         return super::check(pipelines, &StoredStatement::of(server, &old.statement), old, &plan).await;
     };
-    Err(conflict(reason))
+    Err(conflict(format!(
+        "the state of {name} cannot hold the new columns, and cannot be computed again because {reason}: drop {name} first"
+    )))
 }
 
 fn with_boundaries(pipelines: &Pipelines, plan: &PhysicalPlan) -> PhysicalPlan {
@@ -80,6 +83,28 @@ pub(crate) async fn run(
     let delay = boxed(super::replace(pipelines, caller, stored, (old, &plan), State::Recomputed)).await?;
     let recomputes = format!("{} computes its rows again, because its state has the old columns.", old.statement.name);
     Ok(std::iter::once(recomputes).chain(delay).map(|it| Notice::new(Code::PipelineState, it)).collect())
+}
+
+/// What the successor of a pipeline deletes. That has stopped at a savepoint, and so has written all its rows.
+pub(super) async fn cleanup(server: &Server, old: &CatalogEntry) -> Result<Option<OutputCleanup>, Failure> {
+    let (statement, image) = (&old.statement, server.image());
+    if !statement.recomputes {
+        return Ok(None);
+    }
+    // A sink keeps the previous row of a key whose result fails, and that row cannot be told from a stale one.
+    let keeps_rows = old.plan.as_ref().and_then(PhysicalPlan::graph).is_some_and(|it| it.limits.keeps_previous_rows);
+    let rejected = statement.topics.as_ref().and_then(|it| image.topic_by_id(it.rejected?));
+    if let Some(rejected) = rejected.filter(|_| keeps_rows)
+        && topic_rows::find(server, rejected, |row| row.writer == Some(statement.number)).await?.is_some()
+    {
+        tracing::warn!(
+            pipeline = statement.name,
+            "a pipeline has rejected rows while it computed its result again, so its sink keeps the old rows that it \
+             has not replaced; to delete them, rebuild the target"
+        );
+        return Ok(None);
+    }
+    Ok(Some(OutputCleanup { coordinator: server.node_id, writers: statement.lineage.clone(), ..Default::default() }))
 }
 
 /// On the metadata leader, deletes the stale rows of each pipeline that has caught up. Runs until the broker stops.

@@ -45,7 +45,7 @@ impl<'a> Correction<'a> {
         let old = entry.plan.as_ref().filter(|_| Corrections::of(&settings).has_schema_formats)?;
         let is_current = Corrections::of(&settings).resolves_schemas;
         settings.insert(RESOLVES_SETTING.to_owned(), "true".to_owned());
-        let mut action = Action::Insert { plan: old.clone(), into: String::new() };
+        let mut action = Action::Insert { plan: old.clone(), into: String::new(), selected: Vec::new() };
         reader_schemas::choose(server, catalog, &mut action, &mut settings);
         let resolved = plan_of(action).ok()?;
         let mut it = Correction { catalog, entry, old, resolved, settings, keeps_nulls: false, needs_new_plan: false };

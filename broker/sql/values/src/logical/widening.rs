@@ -8,6 +8,14 @@ impl LogicalType {
         *old != LogicalType::Float && self.data_type().stored() == old.data_type().stored()
     }
 
+    /// For an integer or a decimal, the most digits before and after the point.
+    pub fn digits_and_places(&self) -> Option<(u8, u8)> {
+        match self {
+            LogicalType::Decimal(precision, scale) => Some((precision.saturating_sub(*scale), *scale)),
+            _ => self.integer_range().map(|(_, max)| (max.ilog10() as u8 + 1, 0)),
+        }
+    }
+
     /// Whether it reads all JSON values of another type, and more.
     pub fn is_wider_than(&self, old: &LogicalType) -> bool {
         match (self, old) {

@@ -114,6 +114,14 @@ impl<'a> Task<'a> {
         self.commit().await?;
         Slot::temporary(self.cx).remove(&mut self.sql).await?;
         let mut has_unpublished = self.unpublish_others(None, UNPUBLISH_TIMEOUT_MS).await?;
+        if !self.missing_snapshots().is_empty() {
+            // Tables that were altered together get their columns before any of them leaves the last boundary.
+            for index in 0..self.tables.len() {
+                if self.is_streaming(&self.tables[index]) {
+                    self.inspect(index).await?;
+                }
+            }
+        }
         while !self.missing_snapshots().is_empty() {
             let index = snapshot::publish_next(self, server).await?;
             snapshot::take(self, server, index).await.map_err(|exit| exit.confine(index))?;

@@ -39,7 +39,10 @@ pub(in crate::compile) fn insert(
         && let Some(window) = window.with_target(target, columns, session, context)
     {
         let (plan, notices) = legacy::window_plan(window, session);
-        return Ok(Compiled { action: Action::Insert { plan, into: target.name.clone() }, notices });
+        return Ok(Compiled {
+            action: Action::Insert { plan, into: target.name.clone(), selected: Vec::new() },
+            notices,
+        });
     }
     let is_stream = target.kind == SourceKind::Stream;
     let source = projected_source(query, catalog).filter(|_| !target.is_changelog());
@@ -72,14 +75,18 @@ pub(in crate::compile) fn insert(
     if rounds_times(target, session) {
         round_times(&mut selection, target, columns)?;
     }
+    let types = Vec::from_iter(selection.fields.selected().into_iter().map(|field| field.data_type));
     match_columns(&mut selection, target, columns, query, session, context)?;
+    let written = target.connector.as_ref().and_then(|_| crate::compile::insert::resolve_columns(columns, target).ok());
+    let named = |(column, data_type): (Option<usize>, Type)| Some((target.columns[column?].name.clone(), data_type));
+    let selected = written.into_iter().flatten().zip(types).filter_map(named).collect();
     binder.filter(&mut selection.relation, target.field_checks(&selection.fields.key, &selection.fields.value))?;
     if accepts_changes && !binder.is_flat {
         binder.require_record_key(&mut selection, &output)?;
     }
     binder.write(selection, output)?;
     let (graph, notices) = binder.finish(false)?;
-    Ok(Compiled { action: Action::Insert { plan: graph.into(), into: target.name.clone() }, notices })
+    Ok(Compiled { action: Action::Insert { plan: graph.into(), into: target.name.clone(), selected }, notices })
 }
 
 impl Binder<'_> {

@@ -33,6 +33,7 @@ pub(in crate::compile) fn insert(
     let Plan { body, output, .. } = &mut planned.plan;
     match_target((target, columns), fields_mut(body), &planned.columns, output, query, session, context)?;
     let action = Action::Insert {
+        selected: Vec::new(),
         plan: super::engine::choose(planned.plan, session, &mut planned.notices),
         into: target.name.clone(),
     };

@@ -53,7 +53,7 @@ pub(in crate::compile) fn finish(
             describe_records(plan, definition, context);
             report_losses(definition, plan, context);
         }
-        Action::Insert { into, plan } => {
+        Action::Insert { into, plan, .. } => {
             catalog.get(into).into_iter().for_each(|target| report_losses(target, plan, context))
         }
         _ => {}

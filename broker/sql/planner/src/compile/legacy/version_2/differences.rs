@@ -76,7 +76,7 @@ fn pipeline_differences(
             let found = vec![(has_other_wildcard(definition), VIEW_COLUMNS)];
             (&**old.linear()?, plan, upstream_join.as_ref().and_then(|join| Some(&**join.0.linear()?)), found)
         }
-        (Action::Insert { plan: old, into }, Action::Insert { plan, .. }) => {
+        (Action::Insert { plan: old, into, .. }, Action::Insert { plan, .. }) => {
             let (old, target) = (&**old.linear()?, catalog.get(into)?);
             let has_wildcard = query.select.projection.iter().any(|item| item_expr(item).is_none());
             let found = vec![
