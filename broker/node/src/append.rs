@@ -7,7 +7,9 @@ use bytes::BytesMut;
 use leat_metadata::{ApiError, pipeline_of_producer};
 use leat_protocol::ErrorCode;
 use leat_protocol::records::PIPELINE_IDS;
-use leat_protocol::records::{self, BatchHeader};
+use leat_protocol::records::{
+    self, BatchError, BatchHeader, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP,
+};
 use leat_replica::{Acks, ProposalOutcome};
 use leat_storage::GroupId;
 
@@ -15,6 +17,30 @@ use crate::partition::{NO_LEADER, Partition};
 use crate::peers::{AppendOutcome, Emit};
 use crate::server::Server;
 use crate::shard::{ReplicaCommand, Ticket};
+
+/// The most offsets of one empty batch. A segment spans fewer than 2^31.
+const GAP_OFFSETS_MAX: i64 = 1 << 30;
+
+/// A batch without records, as compaction leaves them, that spans the offsets from `start` to `end`,
+/// or as many as it can.
+pub fn gap(start: i64, end: i64) -> Result<BytesMut, BatchError> {
+    let header = BatchHeader {
+        base_offset: start,
+        batch_length: 0,
+        partition_leader_epoch: -1,
+        magic: 2,
+        crc: 0,
+        attributes: 0,
+        last_offset_delta: (end.saturating_sub(start).clamp(1, GAP_OFFSETS_MAX) - 1) as i32,
+        base_timestamp: NO_TIMESTAMP,
+        max_timestamp: NO_TIMESTAMP,
+        producer_id: NO_PRODUCER_ID,
+        producer_epoch: NO_PRODUCER_EPOCH,
+        base_sequence: NO_SEQUENCE,
+        records_count: 0,
+    };
+    Ok(records::without_records(&header)?.into())
+}
 
 /// Delivers a batch to the partition's leader.
 pub async fn deliver(server: &Arc<Server>, group: GroupId, batch: BytesMut, header: BatchHeader) -> AppendOutcome {

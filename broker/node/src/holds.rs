@@ -35,6 +35,12 @@ pub trait RetentionHold: Debug + Send + Sync {
         Box::pin(future::ready(false))
     }
 
+    /// For a partition without records: requests that the entries before `index` be released, and returns the first that
+    /// must be retained, as of the last [`RetentionHold::first_offset`].
+    fn release_entries<'a>(&'a self, partition: &'a Arc<Partition>, index: u64) -> BoxFuture<'a, u64> {
+        Box::pin(future::ready(if self.needs_local_segments(partition) { 0 } else { index }))
+    }
+
     /// The offsets from which running readers replay the partition after a restart, as of the last
     /// [`RetentionHold::first_offset`].
     fn replay_offsets(&self, _image: &Image, _partition: &Partition) -> Vec<i64> {

@@ -8,6 +8,7 @@ mod chained;
 mod coercions;
 mod compacted;
 mod completeness;
+mod control_frames;
 mod counts;
 mod current_time;
 mod cuts;

@@ -5,6 +5,7 @@
 
 pub mod audit_writer;
 pub mod compaction;
+mod control_frames;
 pub mod controller;
 pub mod recovery;
 pub mod retention;

@@ -40,6 +40,7 @@ pub async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
         checked_at = Instant::now();
         let mut held = Vec::new();
         for partition in server.partitions.all() {
+            crate::control_frames::check(&server, &partition).await;
             if check(&server, &partition, checked_at).await {
                 held.push(partition);
             }

@@ -72,6 +72,8 @@ pub enum Job {
     Trim {
         slot: Slot,
         offset: i64,
+        /// See [`Log::drop_entries_before`].
+        first_index: Option<u64>,
         checkpoint: Box<Checkpoint>,
     },
     /// Deletes local segments that are remote: see [`Log::trim_local`]. Does not wait for writes

@@ -222,7 +222,7 @@ impl WriteLoop {
                 }
                 return true;
             }
-            Command::Trim { slot, offset, applied } => self.trim(slot, offset, applied),
+            Command::Trim { slot, offset, first_index, applied } => self.trim(slot, offset, first_index, applied),
             Command::SyncFailed { slot, error } => self.take_offline(slot, &error),
             Command::Job(job) => self.run_job(job),
         }
@@ -268,10 +268,12 @@ impl WriteLoop {
         match job {
             Job::Adopt { slot, log, group, flush } => self.adopt(slot, log, group, flush),
             Job::Write { slot, group, write, now_ms } => self.write(slot, group, write, now_ms),
-            Job::Trim { slot, offset, checkpoint } => {
+            Job::Trim { slot, offset, first_index, checkpoint } => {
                 let (commands, applied) = (self.commands.clone(), checkpoint.applied);
                 // If the thread is stopping, the next startup trims the log.
-                self.save_checkpoint(slot, checkpoint, move || commands.send(Command::Trim { slot, offset, applied }));
+                self.save_checkpoint(slot, checkpoint, move || {
+                    commands.send(Command::Trim { slot, offset, first_index, applied })
+                });
             }
             Job::TrimLocal { slot, offset, first_retained_index, done } => {
                 self.lend(slot, move |log| log.trim_local(offset, first_retained_index), Some(done));

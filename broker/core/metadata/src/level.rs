@@ -90,6 +90,9 @@ pub const INSERT_LEVEL: u32 = 6;
 /// The level from which a cluster can have mirrors.
 pub const MIRROR_LEVEL: u32 = 6;
 
+/// From this level, a trim entry can drop the control frames of a partition without records.
+pub const CONTROL_FRAME_RETENTION_LEVEL: u32 = 6;
+
 /// The range of feature levels that a broker supports; zeros if it has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {

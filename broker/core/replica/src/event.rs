@@ -182,7 +182,7 @@ pub enum ProposalOutcome {
 #[derive(Debug)]
 pub enum AppliedEntry {
     /// The log start offset advances to `offset`.
-    Trim { offset: i64 },
+    Trim { offset: i64, first_index: Option<u64> },
     /// A committed batch, in a group whose state machine consumes the records.
     Records { index: u64, batch: Bytes },
     /// The group has these members from this entry on.

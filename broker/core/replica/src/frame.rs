@@ -91,7 +91,18 @@ pub fn trim_payload(offset: i64) -> Bytes {
     Bytes::copy_from_slice(&offset.to_be_bytes())
 }
 
+/// The body of a trim entry that also drops the entries before `first_index`. From feature level 6.
+pub fn trim_entries_payload(offset: i64, first_index: u64) -> Bytes {
+    [offset.to_be_bytes(), first_index.to_be_bytes()].concat().into()
+}
+
 pub fn trim_offset(frame: &[u8]) -> Option<i64> {
     let (_, body) = entry::parse(frame).ok()??;
-    Some(i64::from_be_bytes(body.try_into().ok()?))
+    body.first_chunk().copied().map(i64::from_be_bytes)
+}
+
+/// The first entry that a trim entry leaves, if it names one.
+pub fn trim_first_index(frame: &[u8]) -> Option<u64> {
+    let (EntryKind::Trim, body) = entry::parse(frame).ok()?? else { return None };
+    Some(u64::from_be_bytes(body.get(8..)?.try_into().ok()?))
 }

@@ -65,7 +65,7 @@ use raft::{RawNode, StateRole};
 pub use self::catch_up::ReadRequest;
 pub use self::error::OpenError;
 pub use self::event::{Acks, AppliedEntry, Effects, Event, ProposalOutcome, Write};
-pub use self::frame::{cached_entry_from_recovered, trim_offset, trim_payload};
+pub use self::frame::{cached_entry_from_recovered, trim_entries_payload, trim_first_index, trim_offset, trim_payload};
 pub use self::membership::{decode as decode_membership, encode as encode_membership, with_voters as members};
 pub use self::progress::Progress;
 pub use self::reconfiguration::TargetMembership;

@@ -91,8 +91,9 @@ impl<T> Replica<T> {
         let Some(cached) = self.node.store().cached(index) else { return };
         let may_change_list = cached.kind == Kind::Control(EntryKind::Metadata) || !self.tiers.remote.is_empty();
         if let Some(offset) = self.tiers.apply(cached) {
+            let first_index = cached.data.as_deref().and_then(frame::trim_first_index);
             self.producers.trim(offset);
-            effects.applied.push(AppliedEntry::Trim { offset });
+            effects.applied.push(AppliedEntry::Trim { offset, first_index });
         }
         effects.has_remote_changed |= may_change_list;
     }

@@ -70,6 +70,16 @@ impl Server {
         }
     }
 
+    /// How far the holds let a partition without records drop the entries before `index`. Call this while there is a
+    /// [`TrimLimit`] with an offset.
+    pub async fn release_entries(&self, partition: &Arc<Partition>, index: u64) -> u64 {
+        let (holds, mut first) = (self.retention_holds.lock().clone(), index);
+        for hold in holds {
+            first = first.min(hold.release_entries(partition, index).await);
+        }
+        first
+    }
+
     /// The lowest offset of the partition that any retention hold needs; `i64::MAX` if there is
     /// none. `None` if that cannot be determined now; then nothing may be deleted.
     pub async fn first_held_offset(&self, partition: &Arc<Partition>) -> Option<i64> {

@@ -431,7 +431,7 @@ impl ReplicaDriver {
             );
             self.partition.set_log_start(offset);
             let checkpoint = Box::new(open_replica.checkpoint(&self.partition));
-            writer.send(Job::Trim { slot, offset, checkpoint });
+            writer.send(Job::Trim { slot, offset, first_index: None, checkpoint });
         }
     }
 

@@ -5,21 +5,17 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use leat_node::append::gap;
 use leat_node::partition::Partition;
 use leat_node::server::Server;
 use leat_node::shard::{ReplicaCommand, Ticket};
-use leat_protocol::records::{
-    self, BatchError, BatchHeader, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP,
-};
+use leat_protocol::records::{self, BatchError, BatchHeader};
 use leat_replica::{Acks, ProposalOutcome};
 use tokio::sync::oneshot;
 
 /// Limits on the batches that are proposed and not yet committed.
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 const IN_FLIGHT_BATCHES_MAX: usize = 4096;
-
-/// The most offsets of one empty batch. A segment spans fewer than 2^31.
-const GAP_OFFSETS_MAX: i64 = 1 << 30;
 
 /// The low byte of a batch's attributes, and two of its flags (docs/internals/disk.md).
 const ATTRIBUTES_LOW_BYTE: usize = 22;
@@ -147,27 +143,6 @@ fn appended_offset(outcome: ProposalOutcome) -> Result<i64> {
         ProposalOutcome::Rejected(_, reason) => Err(Error::Interrupted(reason)),
         _ => Err(Error::Interrupted("its leader has changed".to_owned())),
     }
-}
-
-/// A batch without records, as compaction leaves them, that spans the offsets from `start` to `end`,
-/// or as many as it can.
-pub fn gap(start: i64, end: i64) -> std::result::Result<BytesMut, BatchError> {
-    let header = BatchHeader {
-        base_offset: start,
-        batch_length: 0,
-        partition_leader_epoch: -1,
-        magic: 2,
-        crc: 0,
-        attributes: 0,
-        last_offset_delta: (end.saturating_sub(start).clamp(1, GAP_OFFSETS_MAX) - 1) as i32,
-        base_timestamp: NO_TIMESTAMP,
-        max_timestamp: NO_TIMESTAMP,
-        producer_id: NO_PRODUCER_ID,
-        producer_epoch: NO_PRODUCER_EPOCH,
-        base_sequence: NO_SEQUENCE,
-        records_count: 0,
-    };
-    Ok(records::without_records(&header)?.into())
 }
 
 /// A copy of a checked batch without its producer and transaction: this cluster may have given the

@@ -240,6 +240,7 @@ pub fn entry_index_of(reader: &LogReader, offset: i64) -> Result<u64, Error> {
 /// The first entry that a stage applies, given its start entry. It is the same on every replica.
 pub(crate) fn first_index(reader: &LogReader, start: PipelineStart, start_index: u64) -> Result<u64, Error> {
     match start.history {
+        History::Whole if start.offset == 0 => first_retained_index(reader, start_index),
         History::Whole => entry_index_of(reader, start.offset),
         History::Trimmed if offset_of_entry(reader, start_index)? > start.offset => {
             // This is the batch of the first record, unless that record ends it.
@@ -248,6 +249,19 @@ pub(crate) fn first_index(reader: &LogReader, start: PipelineStart, start_index:
         }
         History::Trimmed | History::Compacted => Ok(start_index),
     }
+}
+
+/// The first entry of a log that starts at offset 0, without those that any replica may have dropped before `start_index`.
+fn first_retained_index(reader: &LogReader, start_index: u64) -> Result<u64, Error> {
+    let (first, mut index) = (entry_index_of(reader, 0)?, start_index.min(entry_index_of(reader, 1)?));
+    while let Some(control_index) = step(|| reader.last_control_frame_between(first, index))? {
+        index = control_index;
+        let frame = step(|| reader.read_entries(index, index + 1, READ_BYTES_MAX))?.pop();
+        if let Some(retained) = frame.as_deref().and_then(leat_replica::trim_first_index) {
+            return Ok(retained.max(first));
+        }
+    }
+    Ok(first)
 }
 
 /// The offset of the first record at or after an entry.

@@ -446,7 +446,7 @@ impl World {
                         image_changed = true;
                     }
                 }
-                AppliedEntry::Trim { offset } => trim_to = trim_to.max(Some(offset)),
+                AppliedEntry::Trim { offset, .. } => trim_to = trim_to.max(Some(offset)),
                 AppliedEntry::Membership { .. } => needs_checkpoint = group == GroupId::METADATA,
             }
         }

@@ -258,7 +258,7 @@ impl World {
                 AppliedEntry::Records { index, batch } => {
                     self.ledger.record_applied(node_index as u64, index, &batch)?
                 }
-                AppliedEntry::Trim { offset } => node.log_start = node.log_start.max(offset),
+                AppliedEntry::Trim { offset, .. } => node.log_start = node.log_start.max(offset),
                 AppliedEntry::Membership { .. } => {}
             }
         }

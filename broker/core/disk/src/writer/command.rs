@@ -24,6 +24,7 @@ pub(super) enum Command {
     Trim {
         slot: Slot,
         offset: i64,
+        first_index: Option<u64>,
         /// The last entry that the checkpoint covers.
         applied: u64,
     },

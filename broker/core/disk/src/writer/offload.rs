@@ -12,8 +12,12 @@ use crate::log_state::LogState;
 use crate::{Slot, WriterEvent};
 
 impl WriteLoop {
-    pub(super) fn trim(&mut self, slot: Slot, offset: i64, applied: u64) {
-        self.lend(slot, move |log| log.trim_applied(offset, applied), None);
+    pub(super) fn trim(&mut self, slot: Slot, offset: i64, first_index: Option<u64>, applied: u64) {
+        let trim = move |log: &mut Log| {
+            log.trim_applied(offset, applied)?;
+            first_index.map_or(Ok(()), |index| log.drop_entries_before(index.min(applied)))
+        };
+        self.lend(slot, trim, None);
     }
 
     /// Truncates the log, or else creates the next segment's files. If that fails, the write retries and

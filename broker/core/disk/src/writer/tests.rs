@@ -267,7 +267,7 @@ fn commands_for_a_log_are_never_reordered() {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let (slot, choice) = ((random >> 40) as usize % LOGS, (random >> 50) % 16);
             if choice == 0 {
-                commands.send(Command::Trim { slot, offset: 0, applied: 0 });
+                commands.send(Command::Trim { slot, offset: 0, first_index: None, applied: 0 });
                 continue;
             }
             commands.send(write(slot, next[slot], if choice < 8 { LARGE_WRITE_BYTES } else { 0 }));

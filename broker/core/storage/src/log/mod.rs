@@ -15,6 +15,7 @@ mod open;
 mod recover;
 mod rescan;
 mod shared;
+mod shrink;
 mod swap;
 mod sync;
 pub(crate) mod tier;

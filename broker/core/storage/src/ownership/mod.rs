@@ -57,7 +57,7 @@ fn replace_with(fs: &dyn Fs, path: &Path, write: impl FnOnce(&dyn File) -> std::
 }
 
 /// Writes and syncs the next contents of `path` under a temporary name, which it returns.
-fn stage(fs: &dyn Fs, path: &Path, write: impl FnOnce(&dyn File) -> std::io::Result<()>) -> Result<PathBuf> {
+pub(crate) fn stage(fs: &dyn Fs, path: &Path, write: impl FnOnce(&dyn File) -> std::io::Result<()>) -> Result<PathBuf> {
     let mut temp_path = path.as_os_str().to_owned();
     temp_path.push(TEMP_SUFFIX);
     let temp_path = PathBuf::from(temp_path);

@@ -17,6 +17,18 @@ impl LogReader {
         self.with_view(total_log_bytes)
     }
 
+    /// The size of the active segment if it has no batch, and so cannot be rolled.
+    pub fn unrollable_bytes(&self) -> Option<u64> {
+        let view = self.shared.view.load();
+        view.segments.last().filter(|segment| segment.base_offset == self.end_offset())?.log_len().ok()
+    }
+
+    /// Whether the log is one intact segment without a batch.
+    pub fn has_only_control_frames(&self) -> bool {
+        let view = self.shared.view.load();
+        view.segments.len() == 1 && view.remote.is_empty() && self.unrollable_bytes().is_some() && !self.is_corrupt()
+    }
+
     /// Bytes of the segments and chunks that end after the first of these offsets, and not after the
     /// last: what deleting the records frees.
     pub fn size_bytes_of(&self, offsets: Range<i64>) -> Result<u64> {

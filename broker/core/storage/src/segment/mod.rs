@@ -216,6 +216,14 @@ impl Segment {
         segment
     }
 
+    /// Keeps the files open for good, since they are about to lose their names.
+    pub(crate) fn pin(self: &Arc<Self>) -> Result<()> {
+        let files = self.open()?;
+        self.is_pinned.store(true, Ordering::Release);
+        self.files.store(Some(files));
+        Ok(())
+    }
+
     /// Allows the files to be closed, now that they have their final names.
     pub(crate) fn unpin(self: &Arc<Self>) {
         self.is_pinned.store(false, Ordering::Release);

@@ -51,11 +51,13 @@ impl ReplicaDriver {
             }
             io.writer.send(Job::Write { slot, group: self.partition.group, write, now_ms });
         }
-        let mut trim_to = None;
+        let (mut trim_to, mut first_index) = (None, None);
         let mut needs_checkpoint = false;
         for applied in self.effects.applied.drain(..) {
             match applied {
-                AppliedEntry::Trim { offset } => trim_to = trim_to.max(Some(offset)),
+                AppliedEntry::Trim { offset, first_index: index } => {
+                    (trim_to, first_index) = (trim_to.max(Some(offset)), first_index.max(index));
+                }
                 AppliedEntry::Membership { index, members } => {
                     io.writer.send(Job::Membership { slot, index, members });
                     // For the metadata, only the checkpoint records which membership change is
@@ -81,7 +83,7 @@ impl ReplicaDriver {
             }
             (open_replica.checkpoint_index, open_replica.bytes_since_checkpoint) = (open_replica.replica.applied(), 0);
             let checkpoint = Box::new(open_replica.checkpoint(&self.partition));
-            io.writer.send(Job::Trim { slot, offset, checkpoint });
+            io.writer.send(Job::Trim { slot, offset, first_index, checkpoint });
         }
         for request in self.effects.reads.drain(..) {
             open_replica.read(&self.partition, slot, request, io);

@@ -11,7 +11,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use leat_metadata::{Image, Savepoint};
+use leat_metadata::{Image, Savepoint, SavepointPart};
 use leat_pipeline::operator::{StatePosition, min_retained_offset};
 use leat_plan::Stage;
 use leat_storage::GroupId;
@@ -91,6 +91,14 @@ impl RetentionHold for RetentionHolds {
         })
     }
 
+    fn release_entries<'a>(&'a self, partition: &'a Arc<Partition>, index: u64) -> BoxFuture<'a, u64> {
+        Box::pin(async move {
+            let Some(server) = self.server.upgrade() else { return 0 };
+            let (offset, removal) = (partition.log_start(), Removal::Retention);
+            Release { holds: self, server: &server, partition, offset, removal }.entries_before(index).await
+        })
+    }
+
     fn replay_offsets(&self, image: &Image, partition: &Partition) -> Vec<i64> {
         let holds = self.stage_holds(partition);
         let is_running = |hold: &&StageHold| image.statements().any(|it| it.number == hold.pipeline && !it.paused);
@@ -157,14 +165,19 @@ fn reading_stages(image: &Image, group: GroupId) -> Vec<(u64, Stage)> {
     reading_stages.filter(|(.., topic)| *topic == group.topic_id).map(|(number, stage, _)| (number, stage)).collect()
 }
 
+/// The parts of a savepoint that continue in a partition.
+fn savepoint_parts(savepoint: &Savepoint, group: GroupId) -> impl Iterator<Item = &SavepointPart> {
+    // A savepoint already includes the data in flight between the stages.
+    let sources = savepoint.pipeline.topics.iter().flat_map(inputs).filter(|(stage, _)| *stage != Stage::Merge);
+    let parts = (sources.filter(move |(_, topic)| *topic == group.topic_id))
+        .filter_map(move |(stage, _)| savepoint.parts.get(&(stage.to_disk().into(), group.partition)));
+    parts.filter(|part| part.entry > 0)
+}
+
 /// The savepoints that need records of a partition, each with the first offset.
 fn savepoint_holds(image: &Image, group: GroupId) -> Vec<(Arc<Savepoint>, i64)> {
     let holds = image.savepoints().filter_map(|savepoint| {
-        // A savepoint already includes the data in flight between the stages.
-        let sources = savepoint.pipeline.topics.iter().flat_map(inputs).filter(|(stage, _)| *stage != Stage::Merge);
-        let parts = (sources.filter(|(_, topic)| *topic == group.topic_id))
-            .filter_map(|(stage, _)| savepoint.parts.get(&(stage.to_disk().into(), group.partition)));
-        let offset = parts.filter(|part| part.entry > 0).map(|part| min_retained_offset(part.next_offset)).min()?;
+        let offset = savepoint_parts(savepoint, group).map(|part| min_retained_offset(part.next_offset)).min()?;
         Some((savepoint.clone(), offset))
     });
     holds.collect()

@@ -19,7 +19,7 @@ use leat_replica::ProposalOutcome;
 use leat_storage::log::ROLL_FRAME;
 
 use super::held_bytes::{Measurement, warning};
-use super::{RetentionHolds, StageHold, savepoint_holds};
+use super::{RetentionHolds, StageHold, savepoint_holds, savepoint_parts};
 use crate::log;
 
 /// For this long after a request, or after the hold last moved, a snapshot is worth waiting for.
@@ -115,7 +115,7 @@ impl Release<'_> {
             let mut measurement = self.measure(hold.pipeline, held_offset).await;
             let waited = match statement.paused {
                 true => Some(Duration::MAX),
-                false => self.request_snapshot(hold, held_offset).await,
+                false => self.request_snapshot(hold, held_offset, true).await,
             };
             is_pending |= waited.is_some_and(|waited| waited < RESPONSE_TIMEOUT);
             if let (Some(waited), Some(measurement)) = (waited, &mut measurement) {
@@ -133,6 +133,27 @@ impl Release<'_> {
             });
         }
         is_pending
+    }
+
+    /// Requests a snapshot of each stage that needs entries before `index`. Returns the first entry that is needed now.
+    pub(super) async fn entries_before(self, index: u64) -> u64 {
+        let (image, group) = (self.server.image(), self.partition.group);
+        let reads_topic =
+            |it: &Savepoint| it.pipeline.topics.iter().any(|it| it.inputs().any(|id| id == group.topic_id));
+        // The part of one that is being taken may not be in the metadata yet.
+        if image.savepoints().any(|it| !it.is_complete() && reads_topic(it)) {
+            return 0;
+        }
+        let saved = image.savepoints().flat_map(|it| savepoint_parts(it, group).map(|part| part.entry));
+        let mut first = saved.fold(index, u64::min);
+        for hold in self.holds.stage_holds(self.partition) {
+            let last_index = hold.position.map_or(0, |position| position.last_index);
+            first = first.min(last_index);
+            if last_index < index && image.statements().any(|it| it.number == hold.pipeline && !it.paused) {
+                self.request_snapshot(hold, self.offset, false).await;
+            }
+        }
+        first
     }
 
     /// What a pipeline holds back, if that is too much for one whose hold has not moved for `waited`.
@@ -204,7 +225,7 @@ impl Release<'_> {
 
     /// Requests a snapshot, unless the stage has yet to reach an earlier request. Returns for how long
     /// its hold has not moved since then; `None` if the request cannot be committed.
-    async fn request_snapshot(&self, hold: StageHold, held_offset: i64) -> Option<Duration> {
+    async fn request_snapshot(&self, hold: StageHold, held_offset: i64, removes_records: bool) -> Option<Duration> {
         let (holds, partition, key) = (self.holds, self.partition, (hold.pipeline, hold.stage));
         let last_index = hold.position.map_or(0, |position| position.last_index);
         let waited = holds.with_releases(partition, |releases| {
@@ -220,7 +241,10 @@ impl Release<'_> {
         // The snapshot would otherwise be deleted with the last record. One that is not committed yet
         // counts, since a roll after it would end its segment early.
         let end_offset = partition.reader()?.end_offset();
-        if self.offset >= end_offset && holds.roll(partition).is_none_or(|it| it.offset < self.offset) {
+        if removes_records
+            && self.offset >= end_offset
+            && holds.roll(partition).is_none_or(|it| it.offset < self.offset)
+        {
             let roll = self.commit((ROLL_FRAME.0, Bytes::from_static(ROLL_FRAME.1))).await?;
             holds.with_releases(partition, |releases| releases.roll = Some(roll));
         }

@@ -4,11 +4,11 @@
 use std::ops::Range;
 
 use bytes::BytesMut;
+use leat_node::append;
 use leat_protocol::records::entry::{self, EntryKind};
 use leat_protocol::records::{self, BatchHeader, Marker, NO_TIMESTAMP};
 use leat_replica::producers::ProducerState;
 use leat_storage::Checkpoint;
-use leat_tiering::appender;
 
 use crate::restore::{Error, Result};
 
@@ -42,7 +42,7 @@ impl LostEntries {
                     let marker = Marker { committed: false, coordinator_epoch: 0 };
                     BytesMut::from(marker.batch(abort.producer_id, 0, NO_TIMESTAMP)?)
                 }
-                None => appender::gap(offset, aborts.peek().map_or(term_end, |next| next.last_offset.min(term_end)))?,
+                None => append::gap(offset, aborts.peek().map_or(term_end, |next| next.last_offset.min(term_end)))?,
             };
             records::set_base_offset(&mut frame, offset);
             records::set_leader_epoch(&mut frame, term);
