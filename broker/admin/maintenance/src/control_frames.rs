@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock};
 use leat_metadata::CONTROL_FRAME_RETENTION_LEVEL;
 use leat_node::append::{deliver, gap};
 use leat_node::partition::Partition;
+use leat_node::peers::AppendOutcome;
 use leat_node::server::Server;
 use leat_protocol::records::BatchHeader;
 use leat_protocol::records::entry::EntryKind;
@@ -57,8 +58,12 @@ async fn drop_entries(server: &Server, partition: &Arc<Partition>, reader: &LogR
 /// Appends a batch without records. Like a transaction marker, it takes an offset that consumers skip.
 async fn make_rollable(server: &Arc<Server>, partition: &Partition) {
     let Ok(batch) = gap(0, 1) else { return };
-    if let Ok(header) = BatchHeader::parse(&batch) {
-        tracing::info!(partition = %partition.dir_name(), "appending an empty batch, so that the segment can be rolled");
-        deliver(server, partition.group, batch, header).await;
+    let (Ok(header), name) = (BatchHeader::parse(&batch), partition.dir_name()) else { return };
+    match deliver(server, partition.group, batch, header).await {
+        AppendOutcome::Failed(error) => tracing::warn!(
+            partition = %name, %error,
+            "a segment without records is half full, and could not get an empty batch; at 2 GiB it accepts nothing more"
+        ),
+        _ => tracing::info!(partition = %name, "appended an empty batch, so that a segment can be rolled"),
     }
 }

@@ -188,13 +188,14 @@ impl Task {
                         .map_err(unavailable)?;
                 }
                 let mut output = Output::new(self, &live, log, gate)?;
-                tokio::select! {
-                    result = driver.run(self.context(), &tables, &mut output) => result?,
-                    () = source::report_progress(self, &live) => {}
-                    () = self.next_cleanup(), if assignment.has(Dropped) => {}
-                }
+                let result = tokio::select! {
+                    result = driver.run(self.context(), &tables, &mut output) => result,
+                    () = source::report_progress(self, &live) => Ok(()),
+                    () = self.next_cleanup(), if assignment.has(Dropped) => Ok(()),
+                };
                 drop(output);
                 source::wait_for_evolutions(self, driver, &live, log, gate).await;
+                result?;
             }
         }
         Ok(NextAttempt::AfterBackoff)

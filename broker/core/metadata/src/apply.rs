@@ -613,6 +613,7 @@ impl Image {
             restarts: existing.restarts + u64::from(record.restarts),
             ..Statement::clone(existing)
         };
+        self.keep_resumed_after_migration(&statement);
         self.statements.insert(record.name.clone(), Arc::new(statement));
         Ok(Outcome::Done)
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::apply::{Outcome, RecordError};
 use super::image::Image;
+use super::level::ATOMIC_REPLACEMENT_LEVEL;
 use super::record::{OutputCleaned, StatementStored};
 use super::savepoint::{MERGE_STAGE, Savepoint, StagePartition};
 use super::statement::Statement;
@@ -31,6 +32,15 @@ impl Image {
         if current.number == old.number || current.savepoint == savepoint.number {
             let changed = Statement { paused, ..Statement::clone(current) };
             self.statements.insert(old.name.clone(), Arc::new(changed));
+        }
+    }
+
+    /// A pipeline that is resumed while it is migrated is not paused again afterwards.
+    pub(super) fn keep_resumed_after_migration(&mut self, pipeline: &Statement) {
+        let is_own = |it: &&Arc<Savepoint>| it.pipeline.number == pipeline.number || it.number == pipeline.savepoint;
+        let own = self.savepoints().filter(|it| it.coordinator.is_some()).filter(is_own).map(|it| it.number);
+        for number in Vec::from_iter(own.filter(|_| !pipeline.paused && self.level() >= ATOMIC_REPLACEMENT_LEVEL)) {
+            self.change_savepoint(number, |savepoint| Arc::make_mut(&mut savepoint.pipeline).paused = false);
         }
     }
 

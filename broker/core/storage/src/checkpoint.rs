@@ -135,11 +135,6 @@ impl Checkpoint {
     }
 }
 
-/// Whether a log that starts at offset 0 still starts with entry 1.
-pub(crate) fn has_first_entry(epochs: &[EpochEntry]) -> bool {
-    epochs.first().is_none_or(|epoch| epoch.first_index <= 1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,6 +18,7 @@ use leat_sql_catalog::recompile;
 use leat_sql_runtime::connectors::evolution::switch_readers;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
+use super::connectors::evolution::places;
 use super::create::CreateAs;
 use super::migration::recomputation;
 use super::replace::{self, Continuation, conflict};
@@ -337,10 +338,10 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
             let sink = &reader.statement;
             match super::connectors::input::follow(pipelines, sink, sinks) {
                 Some(record) => sink_records.push((sink.number, record)),
-                // It would round or reject the values that a view computes.
+                // It would round or reject most values that a view computes.
                 None if is_table_source
                     && sinks.0.sink_input().is_some_and(|it| it.source.name != *name)
-                    && super::connectors::input::has_same_names(sinks.0, sinks.1) =>
+                    && gains_places(sinks) =>
                 {
                     return Err(would_change(reader, name).with_hint("Its target cannot get the new types."));
                 }
@@ -442,6 +443,10 @@ fn keeps_columns((old, new): (&Definition, &Definition)) -> bool {
     let columns =
         |it: &Definition| Vec::from_iter(it.columns.iter().map(|it| (it.name.clone(), it.data_type.stored())));
     columns(old) == columns(new)
+}
+
+fn gains_places((old, new): (&Definition, &Definition)) -> bool {
+    old.columns.iter().zip(&new.columns).any(|(old, new)| places(&new.data_type) > places(&old.data_type))
 }
 
 fn only_changes_delay((old, new): (&Definition, &Definition)) -> bool {

@@ -324,14 +324,21 @@ def test_a_schema_change_is_followed_or_stops_only_its_table(rig: Rig) -> None:
     (publication,) = rig.db.slots()
     rig.db.execute("CREATE TYPE letter AS ENUM ('a', 'b'); ALTER TABLE other ADD n int DEFAULT 1, ALTER v TYPE varchar(9)")
     source.add("t", "id int, v letter")
+
+    def count_snapshot_rows() -> int:
+        return str(rig.leat.consume("t")).replace("'", '"').replace(" ", "").count('"op":"r"')
+
     for change, cause in (
         ("ALTER TYPE letter RENAME VALUE 'a' TO 'z'", "enum"),
         ("ALTER TABLE t ALTER id TYPE int USING id + 10", "rewritten"),
         ("ALTER TABLE t ALTER id TYPE smallint; INSERT INTO t VALUES (5, 'b')", "column id"),
         ("ALTER TABLE t DROP v, ADD v letter", "column v"),
     ):
+        snapshot_rows = count_snapshot_rows()
         rig.db.execute(change)
         source.warns("t", cause)
+        # One snapshot would otherwise serve for the next change too.
+        wait_until("the snapshot is taken", lambda count=snapshot_rows: count_snapshot_rows() > count)
         source.agree("t")
         rig.leat.wait_state("t", "running")
     rig.db.execute(f"ALTER PUBLICATION {publication} DROP TABLE t; UPDATE t SET v = 'b'; ALTER PUBLICATION {publication} ADD TABLE t")

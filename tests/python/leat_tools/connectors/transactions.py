@@ -175,7 +175,7 @@ def test_a_view_starts_on_a_source_that_is_paused(rig: Rig) -> None:
     leat.wait_rows("SELECT n FROM total", [[200]])
 
 
-def test_a_sink_commits_within_a_cut_only_after_many_rejected_rows(rig: Rig) -> None:
+def test_many_rejected_rows_do_not_split_a_cut(rig: Rig) -> None:
     db, leat = rig.db, rig.leat
     db.execute("CREATE TABLE counts (id int PRIMARY KEY, n bigint NOT NULL)")
     leat.sql(f"""
@@ -191,7 +191,7 @@ def test_a_sink_commits_within_a_cut_only_after_many_rejected_rows(rig: Rig) -> 
     wait_until("all rows are delivered", lambda: leat.connectors()["counts"]["rows"] == 120, TIMEOUT_S)
     assert leat.connectors()["counts"]["rejected"] == 11_880
     [(first, total)] = db.execute("SELECT count(*), (SELECT count(*) FROM counts) FROM counts, leat_offsets o WHERE age(counts.xmin) > age(o.xmin)")
-    assert 0 < first < total == 120, "the last transaction has only the later rows"
+    assert (first, total) == (0, 120), f"{first} of {total} rows precede the last transaction"
 
 
 def test_a_temporal_join_waits_for_a_paused_source(rig: Rig) -> None:

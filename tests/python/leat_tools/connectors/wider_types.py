@@ -133,6 +133,26 @@ def test_a_replacement_by_hand_can_meet_that_of_the_source(rig: Rig) -> None:
         db.wait_rows("TABLE o ORDER BY 1", db.execute(f"{query} ORDER BY 1"))
 
 
+def test_a_pipeline_that_is_resumed_during_its_migration_stays_so(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n numeric(5, 1)", "VALUES (1, 1), (2, 2)")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, n numeric)")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT * FROM t WHERE n > 1")
+
+    def has_scale(scale: int) -> bool:
+        return f", {scale})" in str(leat.sql("DESCRIBE t"))
+
+    for scale in range(2, 8):
+        leat.sql("PAUSE INSERT_o_1")
+        db.execute(f"ALTER TABLE t ALTER n TYPE numeric({4 + scale}, {scale}); UPDATE t SET n = n + 1e-{scale}")
+        wait_until("the migration has begun", lambda scale=scale: leat.sql("SHOW SAVEPOINTS") or has_scale(scale), interval_s=0.001)
+        leat.sql("RESUME INSERT_o_1")
+        wait_until("the source has followed", lambda scale=scale: has_scale(scale))
+        db.execute("UPDATE t SET n = n + 1")
+        db.wait_rows("TABLE o ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
+
+
 def test_a_sink_gets_the_places_of_its_query(rig: Rig) -> None:
     pipelines, db = Pipelines(rig, "int", {}), rig.db
     query = "SELECT u, SUM(n), MAX(n) FROM t GROUP BY u"

@@ -266,6 +266,20 @@ def test_a_sink_keeps_a_type_that_iceberg_cannot_change(rig: Rig) -> None:
     assert leat.consume("lake-rejected")
 
 
+def test_a_sink_of_a_sum_keeps_its_rows_while_the_view_is_computed_again(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    rig.db.execute("CREATE TABLE t (id int PRIMARY KEY, v int); ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1, 1), (2, 2)")
+    leat.sql(f"CREATE TABLE t WITH ('connector'='postgres-cdc', 'table-name'='t', {rig.db.options()})")
+    leat.sql("CREATE MATERIALIZED VIEW sums AS SELECT id, SUM(v) AS v FROM t GROUP BY id")
+    sink = Sink(rig, leat, lake, "lake")
+    sink.read_from("sums")
+    sink.verify([(1, 1), (2, 2)])
+    rig.db.execute(f"ALTER TABLE t ALTER v TYPE bigint; DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (3, {2**40})")
+    sink.verify([(1, 1), (3, 2**40)])
+    rig.db.execute("ALTER TABLE t ALTER v TYPE numeric(22, 2)")
+    wait_until("the source warns", lambda: "Its target cannot get the new types" in str(leat.connectors()["t"]["warnings"]))
+
+
 def test_a_rejected_record_is_not_also_appended_once_its_column_is_wider(rig: Rig) -> None:
     leat = rig.writers(lake := rig.in_directory())
     declare(leat, "input", "n INT", partitions=1)

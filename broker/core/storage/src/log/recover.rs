@@ -17,7 +17,7 @@ use super::shared::Gap;
 use super::tier::RemoteTier;
 use super::torn::BadFrameCause;
 use super::{ActiveSegment, LogConfig, LogIdentity, QuarantinedRange, RecoveryReport};
-use crate::checkpoint::{EpochEntry, has_first_entry};
+use crate::checkpoint::EpochEntry;
 use crate::env::Env;
 use crate::error::{Error, Result};
 use crate::fs::Mode;
@@ -389,8 +389,8 @@ impl<'a> Recovery<'a> {
             return Ok(NextStep::DropRest);
         }
         // The log must continue after the intact frames, which a repair of the header brings back.
-        let is_first = segment.base_offset == 0 && has_first_entry(&self.recovered.epochs);
-        let is_start_known = !retained.is_empty() || (is_first && self.replica.sole_replica.is_none());
+        let starts_with_entry_1 = segment.base_offset == 0 && self.recovered.first_index == 1;
+        let is_start_known = !retained.is_empty() || (starts_with_entry_1 && self.replica.sole_replica.is_none());
         let end = if is_last && is_start_known {
             end_without_header(self.env, segment, scan_position)?
         } else {

@@ -1,6 +1,7 @@
 //! Drops the first entries of a log without records. Its segment cannot be rolled, since the next would have the same
 //! name, so it is replaced by a shorter one.
 
+use super::manifest::Manifest;
 use super::truncate::reopen_as_active;
 use super::{ActiveSegment, Log, SyncTarget};
 use crate::error::Result;
@@ -55,12 +56,14 @@ impl Log {
         old.retire();
         let mut epochs = Vec::clone(&self.shared.epochs.load());
         epochs.drain(..epochs.partition_point(|epoch| epoch.first_index < index).saturating_sub(1));
-        // This tells a repair of the header that the segment does not start with entry 1.
-        epochs.iter_mut().take(1).for_each(|epoch| epoch.first_index = epoch.first_index.max(index - 1));
         self.shared.epochs.store(epochs.into());
         self.sync.truncated_to(self.next_index);
         self.sync.log_written(&self.env, &active.segment, &*active.segment.open()?);
         self.active = Some(active);
+        // If the header is lost, only this says that the segment at offset 0 does not start with entry 1.
+        if old.base_offset == 0 {
+            Manifest::from_view(&self.shared.view.load()).save(&self.env, &self.directory, &self.identity)?;
+        }
         Ok(())
     }
 
@@ -151,6 +154,23 @@ mod tests {
             first_indexes.insert(log.reader().first_index());
         }
         assert_eq!(first_indexes, [1, 85].into());
+    }
+
+    #[test]
+    fn a_lost_header_does_not_renumber_the_entries() {
+        let (temp, env) = (tempfile::tempdir().unwrap(), Env::default());
+        let (mut log, checkpoint) = filled(&env, temp.path());
+        log.drop_entries_before(85).unwrap();
+        log.append(&[0, 1].map(|offset| sized_batch(offset, 10, NOW, 100)), NOW).unwrap();
+        log.append(&vec![control(2, 10); 200], NOW).unwrap();
+        log.close().unwrap();
+        let path = temp.path().join("00000000000000000000.log");
+        let mut bytes = std::fs::read(&path).unwrap();
+        bytes[70..110].fill(0xAA);
+        std::fs::write(&path, bytes).unwrap();
+        let (log, _) = open(&env, temp.path(), OpenHint { checkpoint: Some(checkpoint), same_boot: true }).unwrap();
+        // Counted from entry 1, the frames would end at 219.
+        assert!(log.reader().is_corrupt() && [91, 303].contains(&log.next_index()), "{}", log.next_index());
     }
 
     #[test]

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use rustix::fs::{Advice, fadvise};
 
 use super::COPY_BYTES;
-use crate::checkpoint::{EpochEntry, has_first_entry, term_at};
+use crate::checkpoint::{EpochEntry, term_at};
 use crate::error::{Error, Result};
 use crate::fs::{self, File, Mode};
 use crate::log::manifest::Manifest;
@@ -100,7 +100,7 @@ impl SegmentFile {
     ) -> Option<SegmentHeader> {
         let first_index = match previous {
             Some(previous) => previous.listed_next_index()?,
-            None if self.segment.base_offset == 0 && has_first_entry(epochs) => 1,
+            None if self.segment.base_offset == 0 => 1,
             None => next?.header().ok()?.first_index.checked_sub(self.entry_count()?)?,
         };
         let previous_index = first_index.checked_sub(1)?;

@@ -125,7 +125,7 @@ fn sink_statements(
         let mut columns = Vec::from_iter(before.iter().enumerate().map(widened));
         for writer in writers.iter().filter(|_| !keeps_scale).filter_map(|&it| catalog.by_number(it)) {
             let [old, new] = [&unchanged, &after].map(|it| selected_types(it, &writer.statement));
-            for ((name, new), _) in new.iter().zip(&old).filter(|(new, old)| new != old) {
+            for ((name, new), _) in new.iter().zip(&old).filter(|(new, old)| places(&new.1) > places(&old.1)) {
                 let index = columns.iter().position(|it| it.0 == *name).filter(|index| !key.contains(index));
                 if let Some((_, column)) = index.map(|index| &mut columns[index]) {
                     *column = with_places_of(column, new).unwrap_or_else(|| column.clone());
@@ -142,6 +142,10 @@ fn sink_statements(
         }
     }
     Ok(statements)
+}
+
+pub(crate) fn places(data_type: &Type) -> u8 {
+    if let Type::Decimal(_, scale) = data_type { *scale } else { 0 }
 }
 
 fn selected_types(catalog: &Catalog, insert: &Statement) -> Vec<(String, Type)> {

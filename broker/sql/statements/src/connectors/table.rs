@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leat_connector_api::{Column, Context, Descriptor, Dialer, Driver, Error, Reporter, Role, Table};
 use leat_metadata::record::StatementStored;
@@ -27,8 +27,8 @@ use crate::{Event, EventSender, Failure, ScriptError, boxed};
 /// How long a driver can take to check the other system.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often, and after how long, a replacement is repeated that has met another one, such as a source's own.
-const ATTEMPTS_MAX: u32 = 8;
+/// For how long, and how often, a replacement is repeated that has met another one, such as a source's own.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_millis(300);
 
 /// `CREATE [OR REPLACE] TABLE`. Only `define` has the secrets.
@@ -41,22 +41,17 @@ pub(crate) async fn create(
     out: &EventSender,
 ) -> Result<(), ScriptError> {
     let is_migrating = |image: &Image| image.savepoints().any(|it| it.coordinator.is_some());
-    let mut attempts = 1;
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         let before = pipelines.server.image();
         let result = boxed(try_create(pipelines, stored, define, declared.clone(), replaces, out)).await;
         let after = pipelines.server.image();
         let is_contended = is_migrating(&before) || is_migrating(&after) || !before.has_same_statements(&after);
-        if result.is_ok()
-            || !replaces
-            || !is_contended
-            || attempts == ATTEMPTS_MAX
-            || check_unchanged(pipelines, out).is_err()
-        {
+        let can_retry = replaces && matches!(result, Err(ScriptError::Failed(_))) && Instant::now() < deadline;
+        if !(can_retry && is_contended && check_unchanged(pipelines, out).is_ok()) {
             return result;
         }
-        tokio::time::sleep(RETRY_BACKOFF * attempts).await;
-        attempts += 1;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
 }
 

@@ -73,8 +73,11 @@ pub(super) async fn check(
 
 /// A source that waits for the migration of its readers stalls them, but not their savepoints.
 async fn require_progress(pipelines: &Pipelines, catalog: &Catalog, name: &str) -> Result<(), Failure> {
-    let is_awaited =
-        pipelines.server.image().live_connectors().any(|it| pipelines.connectors.evolutions.is_pending(it.id()));
+    let upstream = catalog.with_upstream(vec![catalog.pipeline(name)?]);
+    let is_read =
+        |topic| upstream.iter().flat_map(|it| &it.statement.topics).any(|it| it.inputs().any(|id| id == topic));
+    let (image, evolutions) = (pipelines.server.image(), &pipelines.connectors.evolutions);
+    let is_awaited = image.live_connectors().any(|it| is_read(it.topic_id()) && evolutions.is_pending(it.id()));
     match control::require_progress(pipelines, catalog, name).await {
         Err(stall) if is_awaited && stall.kind() == ErrorKind::Retriable => Ok(()),
         result => result,
