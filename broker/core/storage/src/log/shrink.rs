@@ -169,8 +169,8 @@ mod tests {
         bytes[70..110].fill(0xAA);
         std::fs::write(&path, bytes).unwrap();
         let (log, _) = open(&env, temp.path(), OpenHint { checkpoint: Some(checkpoint), same_boot: true }).unwrap();
-        // Counted from entry 1, the frames would end at 219.
-        assert!(log.reader().is_corrupt() && [91, 303].contains(&log.next_index()), "{}", log.next_index());
+        // Counted from entry 1, the frames would end at 219. A replica with a quarantined segment recovers before it votes.
+        assert_eq!((log.report().quarantined.len(), log.next_index()), (1, 91));
     }
 
     #[test]
