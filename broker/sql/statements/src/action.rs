@@ -43,7 +43,10 @@ pub(super) async fn execute(
             Some(create_as) => boxed(create::run(pipelines, catalog, stored, create_as, out)).await,
             None => Ok(()),
         },
-        Action::Insert { plan, into, .. } => boxed(create::insert(pipelines, catalog, stored, plan, &into, out)).await,
+        Action::Insert { plan, into, selected } => {
+            out.send_notices(crate::connectors::evolution::rounding_notices(catalog, &into, &selected)).await?;
+            boxed(create::insert(pipelines, catalog, stored, plan, &into, out)).await
+        }
         Action::InsertValues { topic, records, .. } => {
             let records = records
                 .encode(&pipelines.schemas)

@@ -328,6 +328,9 @@ def test_a_schema_change_is_followed_or_stops_only_its_table(rig: Rig) -> None:
     def count_snapshot_rows() -> int:
         return str(rig.leat.consume("t")).replace("'", '"').replace(" ", "").count('"op":"r"')
 
+    def has_new_snapshot() -> bool:
+        return count_snapshot_rows() > snapshot_rows
+
     for change, cause in (
         ("ALTER TYPE letter RENAME VALUE 'a' TO 'z'", "enum"),
         ("ALTER TABLE t ALTER id TYPE int USING id + 10", "rewritten"),
@@ -338,7 +341,7 @@ def test_a_schema_change_is_followed_or_stops_only_its_table(rig: Rig) -> None:
         rig.db.execute(change)
         source.warns("t", cause)
         # One snapshot would otherwise serve for the next change too.
-        wait_until("the snapshot is taken", lambda count=snapshot_rows: count_snapshot_rows() > count)
+        wait_until("the snapshot is taken", has_new_snapshot)
         source.agree("t")
         rig.leat.wait_state("t", "running")
     rig.db.execute(f"ALTER PUBLICATION {publication} DROP TABLE t; UPDATE t SET v = 'b'; ALTER PUBLICATION {publication} ADD TABLE t")

@@ -134,6 +134,8 @@ class Run:
         self.resume()
         self.leat.sql(f"TERMINATE INSERT_{name}_1")
         self.write()
+        if self.places > 2:
+            self.leat.sql(sink(name, name).replace("CREATE", "CREATE OR REPLACE"))
         self.leat.sql(f"INSERT INTO {name} {QUERIES[name]}; RESUME {name} RESYNC")
 
     def kill(self) -> None:

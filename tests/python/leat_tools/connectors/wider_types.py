@@ -140,15 +140,15 @@ def test_a_pipeline_that_is_resumed_during_its_migration_stays_so(rig: Rig) -> N
     db.execute("CREATE TABLE o (id int PRIMARY KEY, n numeric)")
     leat.sql(sink("o", "o") + "INSERT INTO o SELECT * FROM t WHERE n > 1")
 
-    def has_scale(scale: int) -> bool:
+    def is_followed() -> bool:
         return f", {scale})" in str(leat.sql("DESCRIBE t"))
 
     for scale in range(2, 8):
         leat.sql("PAUSE INSERT_o_1")
         db.execute(f"ALTER TABLE t ALTER n TYPE numeric({4 + scale}, {scale}); UPDATE t SET n = n + 1e-{scale}")
-        wait_until("the migration has begun", lambda scale=scale: leat.sql("SHOW SAVEPOINTS") or has_scale(scale), interval_s=0.001)
+        wait_until("the migration has begun", lambda: bool(leat.sql("SHOW SAVEPOINTS")) or is_followed(), interval_s=0.001)
         leat.sql("RESUME INSERT_o_1")
-        wait_until("the source has followed", lambda scale=scale: has_scale(scale))
+        wait_until("the source has followed", is_followed)
         db.execute("UPDATE t SET n = n + 1")
         db.wait_rows("TABLE o ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
 
@@ -165,6 +165,9 @@ def test_a_sink_gets_the_places_of_its_query(rig: Rig) -> None:
         db.execute(f"UPDATE t SET n = {value} WHERE id = 1; UPDATE t SET n = n + 1 WHERE id = 3")
         db.wait_rows("TABLE altered ORDER BY 1", db.execute(f"{query} ORDER BY 1"))
         db.wait_rows("SELECT * FROM unaltered WHERE u = 2", db.execute(f"{query} HAVING u = 2"))
+    db.execute("CREATE TABLE later (u int PRIMARY KEY, total numeric(9, 2), largest numeric)")
+    rig.leat.sql(sink("later", "later") + f"INSERT INTO later {query}")
+    assert str(rig.leat.notices).count("are rounded") == 1 and "total are rounded" in str(rig.leat.notices), rig.leat.notices
 
 
 def test_a_table_without_a_key_follows(rig: Rig) -> None:

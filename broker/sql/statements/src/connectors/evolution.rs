@@ -5,6 +5,7 @@ use leat_admin::{Caller, Meter};
 use leat_connector_api::Column;
 use leat_metadata::{Connector, ErrorKind, Image, Statement};
 use leat_planner::compile::{Action, Definition};
+use leat_planner::notice::{Code, Notice};
 use leat_planner::sql;
 use leat_sql_catalog::{CatalogError, recompile, types_of};
 use leat_sql_runtime::connectors::evolution::Evolution;
@@ -153,6 +154,19 @@ fn selected_types(catalog: &Catalog, insert: &Statement) -> Vec<(String, Type)> 
         Ok(Action::Insert { selected, .. }) => selected,
         _ => Vec::new(),
     }
+}
+
+/// The target may have gained places while no pipeline wrote its sink.
+pub(crate) fn rounding_notices(catalog: &Catalog, sink: &str, selected: &[(String, Type)]) -> Vec<Notice> {
+    let columns = catalog.definitions.get(sink).map(|it| it.physical_columns().0).unwrap_or_default();
+    let is_rounded = |(name, column): &(String, _)| {
+        selected.iter().any(|it| it.0 == *name && with_places_of(column, &it.1).is_some())
+    };
+    let notice = |(name, column): (String, LogicalType)| {
+        let remedy = format!("If its target has more places, run CREATE OR REPLACE TABLE {sink} first");
+        Notice::new(Code::ExistingData, format!("The values of {name} are rounded to {column}. {remedy}."))
+    };
+    columns.into_iter().filter(is_rounded).map(notice).collect()
 }
 
 /// The type that holds a column's values and a decimal's, if the column would round that.
