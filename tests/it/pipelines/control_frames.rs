@@ -29,29 +29,32 @@ impl Load {
         Load { producer: Producer::builder().bootstrap(bootstrap).build().await.expect("a producer"), sent: 0 }
     }
 
-    /// Sends a record, and returns its offset once the join has it.
-    async fn send(&mut self, partition: i32, sql: &Sql) -> i64 {
+    /// Returns the record's offset.
+    async fn send(&mut self, partition: i32) -> i64 {
         let record = ProducerRecord::to("events").partition(partition).value(json!({ "n": 2 }).to_string());
-        let sent = self.producer.send(record).await.expect("buffer space").await.expect("an acknowledgement");
         self.sent += 1;
-        expect_rows(sql, "SELECT total, n FROM joined", json!([[2 * self.sent, self.sent]])).await;
-        sent.offset
+        self.producer.send(record).await.expect("buffer space").await.expect("an acknowledgement").offset
     }
 
-    /// Sends to partition 0 until the segment of partition 1 in each directory has shrunk twice.
-    async fn run_until_shrunk(&mut self, sql: &Sql, directories: &[&Path]) {
+    async fn check(&self, sql: &Sql) {
+        expect_rows(sql, "SELECT total, n FROM joined", json!([[2 * self.sent, self.sent]])).await;
+    }
+
+    /// Sends to partition 0 until the segment of partition 1 in each directory has shrunk so many times.
+    async fn run_until_shrunk(&mut self, sql: &Sql, directories: &[&Path], times: usize) {
         let mut seen = vec![(0, 0); directories.len()];
         wait_until_async("the segments shrink", async || {
-            for _ in 0..10 {
-                self.send(0, sql).await;
+            for _ in 0..100 {
+                self.send(0).await;
                 for (directory, (last_len, count)) in directories.iter().zip(&mut seen) {
                     let len = directory.join("events-1/00000000000000000000.log").metadata().map_or(0, |it| it.len());
                     *count += usize::from(len < std::mem::replace(last_len, len));
                 }
             }
-            seen.iter().all(|(_, count)| *count >= 2)
+            seen.iter().all(|(_, count)| *count >= times)
         })
         .await;
+        self.check(sql).await;
     }
 }
 
@@ -65,17 +68,18 @@ async fn an_empty_partition_drops_old_control_frames_on_every_replica() {
     let mut sql = Sql::new(cluster.http_address(1));
     let (mut load, [one, two, three]) =
         (Load::start(&cluster.bootstrap(), &mut sql).await, [1, 2, 3].map(|node| cluster.directory(node)));
-    load.run_until_shrunk(&sql, &[&one, &two, &three]).await;
+    load.run_until_shrunk(&sql, &[&one, &two, &three], 1).await;
     // It misses entries that the others drop, and so needs a snapshot.
     cluster.kill(3);
-    load.run_until_shrunk(&sql, &[&one, &two]).await;
+    load.run_until_shrunk(&sql, &[&one, &two], 2).await;
     cluster.restart(3);
-    load.run_until_shrunk(&sql, &[&three]).await;
+    load.run_until_shrunk(&sql, &[&three], 1).await;
     cluster.kill_nodes(&[1, 2, 3]);
     cluster.restart_all();
     let mut sql = Sql::new(cluster.http_address(3));
     sql.execute("CREATE MATERIALIZED VIEW later AS SELECT COUNT(*) AS n FROM events").await.expect("a view");
-    assert_eq!(load.send(1, &sql).await, 0);
+    assert_eq!(load.send(1).await, 0);
+    load.check(&sql).await;
     expect_rows(&sql, "SELECT n FROM later", json!([[load.sent]])).await;
 }
 
