@@ -165,7 +165,7 @@ async fn queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and
             "SELECT balance FROM balances WHERE account IN (0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12)",
             "SELECT SUM(balance) FROM balances",
         ]
-        .repeat(5)
+        .repeat(leat_tests::tier::pick(2, 5))
         {
             let sum = async || sum_without_notice(&mut sql, query).await.ok_or("a notice");
             assert_eq!(wait_until_async("a query reads one cut", sum).await, 0, "{query}");

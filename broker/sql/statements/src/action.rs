@@ -104,7 +104,7 @@ pub(super) async fn execute(
             boxed(control::advance(pipelines, (&stream, &topic), to_ms, wait, out)).await
         }
         Action::Savepoint { pipeline, name } => {
-            boxed(control::require_progress(pipelines, catalog, &pipeline)).await?;
+            boxed(control::wait_for_progress(pipelines, catalog, &pipeline)).await?;
             boxed(savepoint::take(pipelines, catalog, &pipeline, &name, out)).await
         }
         Action::DropSavepoint { name, if_exists } => boxed(savepoint::drop(server, &name, if_exists, out)).await,

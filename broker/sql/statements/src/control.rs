@@ -1,6 +1,6 @@
 //! `PAUSE`, `RESUME` and `ADVANCE`, and the checks of a pipeline's state.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leat_metadata::record::PipelinePaused;
 use leat_metadata::{ErrorKind, Kind, OWNERSHIP_LEVEL, Topic};
@@ -19,6 +19,10 @@ use super::{Event, EventSender, Failure, ScriptError, read_your_writes};
 
 /// How long `PAUSE` waits for a pipeline to complete its cut.
 const CUT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long `SAVEPOINT` waits for a stall to end, and how often it asks.
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
+const STALL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// One pipeline, or all if `name` is `None`.
 fn selected<'a>(catalog: &'a Catalog, name: Option<&str>) -> Result<Vec<&'a CatalogEntry>, Failure> {
@@ -105,6 +109,19 @@ pub(super) async fn require_progress(pipelines: &Pipelines, catalog: &Catalog, n
     let entry = catalog.pipeline(name)?;
     let state = PipelineState::collect(pipelines, entry).await;
     state.reason().map_or(Ok(()), |_| Err(state_failure(entry, &state)))
+}
+
+/// Like [`require_progress`], but lets a stall pass first. A busy pipeline has those whenever a cut of its source takes long.
+pub(super) async fn wait_for_progress(pipelines: &Pipelines, catalog: &Catalog, name: &str) -> Result<(), Failure> {
+    let deadline = Instant::now() + STALL_TIMEOUT;
+    loop {
+        match require_progress(pipelines, catalog, name).await {
+            Err(stall) if stall.kind() == ErrorKind::Retriable && Instant::now() < deadline => {
+                tokio::time::sleep(STALL_POLL_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
 }
 
 fn state_failure(entry: &CatalogEntry, state: &PipelineState) -> Failure {
