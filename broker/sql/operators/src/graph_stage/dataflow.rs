@@ -125,6 +125,7 @@ impl Dataflow {
     pub(super) fn new(config: &StageConfig) -> Result<Dataflow, PlanError> {
         let graph =
             super::scan_columns::without_projections(&config.graph).map_or_else(|| config.graph.clone(), Arc::new);
+        let graph = operators::with_placeholder_columns(&graph).map_or(graph, Arc::new);
         let config = &StageConfig { graph, ..config.clone() };
         let (graph, mut vertices) = (&config.graph, Vec::<Vertex>::new());
         let (setup_of, warnings) = (config.setups(), Warnings::default());

@@ -35,9 +35,10 @@ struct CalcOperator {
 }
 
 pub(super) fn build(calc: &Calc, setup: &Setup) -> Box<dyn Operator> {
+    let filters = Vec::from_iter(setup.failures.deferred_condition.iter().chain(&calc.filters).cloned());
     Box::new(CalcOperator {
-        projection: Projection::new(&calc.filters, &calc.projection),
-        projection_bytes: calc.filters.iter().chain(&calc.projection).map(prepared_bytes).sum(),
+        projection: Projection::new(&filters, &calc.projection),
+        projection_bytes: filters.iter().chain(&calc.projection).map(prepared_bytes).sum(),
         failures: SuppressedFailures::default(),
         deletion_columns: if setup.reconciles_tables { setup.deletion_columns.clone() } else { Vec::new() },
         placeholders: setup.failures.placeholder.as_ref().map(|it| it.builder(calc)),

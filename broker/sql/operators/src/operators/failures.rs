@@ -1,13 +1,14 @@
 //! In a graph that writes to a connector, a row for which an expression fails leaves the previous row of its key.
 //!
 //! A table or an aggregate has that row, and keeps it if its [`UpdateCheck`] fails. After other operators, the last
-//! `calc` replaces the failed row by a [`Placeholder`], for which the sink writes nothing.
+//! `calc` replaces the failed row by a [`Placeholder`], for which the sink writes nothing. An aggregate counts the placeholders
+//! and the failed rows of each group, and does not retract the group's result while there are any.
 
-use leat_plan::graph::{Calc, Graph, NodeId, NodeKind, Phase};
+use leat_plan::graph::{Calc, Graph, JoinKind, JoinMode, NodeId, NodeKind, Phase};
 use leat_rows::codec::tag;
 use leat_rows::{Batch, Row};
 use leat_values::expr::{EvalError, Expr, SuppressedFailures};
-use leat_values::value::Type;
+use leat_values::value::{Type, Value};
 
 use crate::eval::Projection;
 
@@ -18,6 +19,11 @@ pub(crate) struct FailureHandling {
     readers: Vec<Reader>,
     /// For a `calc` node, in its output; for any other, in its input.
     pub(crate) placeholder: Option<Placeholder>,
+    /// The condition of an inner join, on both that and its only consumer. The join passes on a pair for which it fails, and
+    /// the consumer, which knows the key of the result, tests it again.
+    pub(crate) deferred_condition: Option<Expr>,
+    /// For a partial aggregate.
+    pub(crate) counts_failed_rows: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -55,6 +61,12 @@ impl FailureHandling {
         let (changing, mut pending) = (graph.changing(), Vec::<(NodeId, Vec<usize>)>::new());
         for (id, node) in graph.nodes.iter().enumerate() {
             match (&node.kind, &node.inputs[..]) {
+                (NodeKind::Aggregate(aggregate), &[input]) if counts_failed_rows(graph, id, &changing) => {
+                    all[id].counts_failed_rows = true;
+                    all[id].placeholder = Placeholder::new(&graph.nodes[input].columns, &aggregate.keys);
+                    pending.extend(all[id].placeholder.is_some().then(|| (input, aggregate.keys.clone())));
+                    defer_condition(graph, id, &mut all);
+                }
                 (NodeKind::Normalize(_) | NodeKind::Aggregate(_), _) => all[id].readers = readers_of(graph, id),
                 (NodeKind::Sink(sink), &[input]) if changing[input] && sink.output.schemas.envelope.is_none() => {
                     all[id].placeholder = Placeholder::new(&graph.nodes[input].columns, &sink.key.columns());
@@ -72,6 +84,9 @@ impl FailureHandling {
                 _ => continue,
             };
             all[id].placeholder = Placeholder::new(&node.columns, &key);
+            if matches!(node.kind, NodeKind::Calc(_)) && all[id].placeholder.is_some() {
+                defer_condition(graph, id, &mut all);
+            }
             // A copy of the key alone would turn a placeholder into a row.
             let input_key = input_key.filter(|input_key: &Vec<usize>| match &node.kind {
                 NodeKind::Calc(calc) => copied_columns(calc).into_iter().flatten().any(|it| !input_key.contains(&it)),
@@ -81,6 +96,44 @@ impl FailureHandling {
         }
         all
     }
+}
+
+/// Whether a node is the partial phase of an aggregate that deletes a group when that loses its last row.
+fn counts_failed_rows(graph: &Graph, id: NodeId, changing: &[bool]) -> bool {
+    let node = &graph.nodes[id];
+    let NodeKind::Aggregate(aggregate) = &node.kind else { return false };
+    let deletes_groups = !aggregate.keys.is_empty() && aggregate.window.is_none() && aggregate.ttl_ms.is_none();
+    aggregate.phase == Phase::Partial && deletes_groups && node.inputs.iter().all(|&input| changing[input])
+}
+
+/// See [`FailureHandling::deferred_condition`].
+fn defer_condition(graph: &Graph, consumer: NodeId, all: &mut [FailureHandling]) {
+    if let [id] = graph.nodes[consumer].inputs[..]
+        && let NodeKind::Join(join) = &graph.nodes[id].kind
+        && (join.kind == JoinKind::Inner && matches!(join.mode, JoinMode::Regular(_)))
+        && (graph.is_strict && graph.consumers(id).count() == 1)
+    {
+        all[id].deferred_condition.clone_from(&join.condition);
+        all[consumer].deferred_condition.clone_from(&join.condition);
+    }
+}
+
+/// The graph in which a `calc` node that gives an aggregate only its keys has one more column, to mark a [`Placeholder`];
+/// `None` if it has no such node. No state has the rows between those two.
+pub(crate) fn with_placeholder_columns(graph: &Graph) -> Option<Graph> {
+    let (changing, mut result) = (graph.limits.keeps_previous_rows.then(|| graph.changing())?, None);
+    for (id, node) in graph.nodes.iter().enumerate().filter(|(id, _)| counts_failed_rows(graph, *id, &changing)) {
+        if let (NodeKind::Aggregate(aggregate), &[input]) = (&node.kind, &node.inputs[..])
+            && Placeholder::new(&graph.nodes[input].columns, &aggregate.keys).is_none()
+            && graph.consumers(input).all(|(consumer, _)| consumer == id)
+            && let input = &mut result.get_or_insert_with(|| graph.clone()).nodes[input]
+            && let NodeKind::Calc(calc) = &mut input.kind
+        {
+            calc.projection.push(Expr::Literal(Value::Null));
+            input.columns.push(("placeholder".to_owned(), Type::Boolean));
+        }
+    }
+    result
 }
 
 /// `None` if it filters or computes.

@@ -37,7 +37,7 @@ pub(crate) use self::aggregate::aggregator::SetCopy;
 pub(crate) use self::aggregate::migration::PartialState;
 pub(crate) use self::aggregate::upgrade::{GroupConverter, LinearGroup};
 pub use self::collect::decode_result;
-pub(crate) use self::failures::FailureHandling;
+pub(crate) use self::failures::{FailureHandling, with_placeholder_columns};
 pub(crate) use self::migration::migrator;
 pub(crate) use self::net_rejections::NetRejections;
 pub(crate) use self::over::Histories;

@@ -153,7 +153,7 @@ impl Arguments {
     }
 }
 
-fn reject(row: Row<'_>, meta: &Meta, reason: EvalError, cx: &mut Context<'_>) {
+pub(super) fn reject(row: Row<'_>, meta: &Meta, reason: EvalError, cx: &mut Context<'_>) {
     cx.counts.rejected += meta.weight.max(0).unsigned_abs();
     cx.side.push(0, row, meta, Cause::Rejected(reason));
 }

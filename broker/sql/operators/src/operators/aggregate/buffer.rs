@@ -257,7 +257,8 @@ impl Buffer {
 
     #[inline(always)]
     fn is_group(&self, index: usize, key: Key<'_>, slot: Slot) -> bool {
-        self.keys.is_equal(&self.groups[index].key, key) && (slot.1 == 0 || self.details[index].slot == slot)
+        self.keys.is_equal(&self.groups[index].key, key)
+            && (self.only_slot == Some(slot) || self.details[index].slot == slot)
     }
 
     /// Appends the accumulators of a new group, and returns an estimate of their memory.

@@ -10,7 +10,7 @@ use leat_state::Store;
 
 use super::deadlines::Deadline;
 use super::groups::Groups;
-use super::header::Header;
+use super::header::{FAILED_ROWS, Header};
 use super::pending::{self, Pending, Target};
 use super::runs::Runs;
 use super::windowing::Shape;
@@ -66,7 +66,7 @@ impl FinalPhase {
     fn route(&mut self, Header { windows, added, .. }: Header, counts: &mut NodeCounts) -> Result<(), CorruptState> {
         let Groups { windowing, watermark, .. } = &self.groups;
         match &windowing.shape {
-            Shape::None if windows.count == 0 => self.pending.add_target(Target::Window(GLOBAL_WINDOW)),
+            Shape::None if windows.count <= FAILED_ROWS.count => self.pending.add_target(Target::Window(GLOBAL_WINDOW)),
             Shape::Sessions { .. } if windows.count == 1 => self.pending.add_target(Target::Sessions),
             Shape::Slices(slicer) if (1..=slicer.overlap()).contains(&windows.count) => {
                 let closed = slicer.count_ended(windows, windowing.closed_until(*watermark));

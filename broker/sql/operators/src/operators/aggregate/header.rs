@@ -13,6 +13,9 @@ use leat_rows::codec::{CorruptState, Reader, put_int, put_uint};
 /// The windows of an aggregation that has none.
 pub(super) const NO_WINDOWS: WindowRange = WindowRange { first: GLOBAL_WINDOW, count: 0 };
 
+/// In such an aggregation, these mark a partial that only counts rows which have failed. From feature level 6.
+pub(super) const FAILED_ROWS: WindowRange = WindowRange { first: GLOBAL_WINDOW, count: 1 };
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Header {
     /// The windows that the rows were not late for, or the session that they would form alone.

@@ -8,13 +8,15 @@ use leat_rows::codec::{Reader, put_int};
 use leat_rows::{Batch, Meta, Row};
 use leat_state::Store;
 
-use super::arguments::{Arguments, event_time};
+use super::arguments::{Arguments, event_time, reject};
 use super::buffer::{Buffer, Slot};
 use super::calls::Calls;
-use super::header::NO_WINDOWS;
+use super::header::{FAILED_ROWS, NO_WINDOWS};
 use super::open_sessions::OpenSessions;
 use super::windowing::{Shape, Windowing};
+use crate::eval::Condition;
 use crate::operator::{Context, Flush, Operator, Setup, Step, StepResult};
+use crate::operators::failures::Placeholder;
 use crate::side_outputs::Cause;
 use crate::stage::StageError;
 
@@ -29,6 +31,10 @@ pub(super) struct PartialPhase {
     has_time_in_meta: bool,
     windowing: Windowing,
     arguments: Arguments,
+    /// See [`crate::operators::FailureHandling`].
+    counts_failed_rows: bool,
+    placeholder: Option<Placeholder>,
+    join_condition: Option<Condition>,
     buffer: Buffer,
     late_windows_max: u64,
     /// No row is late, and the buffer is emitted only when it is full or the input ends.
@@ -66,6 +72,9 @@ impl PartialPhase {
             has_time_in_meta: plan.window.as_ref().is_some_and(|window| setup.time_column == Some(window.time)),
             windowing,
             arguments: Arguments::new(&plan.calls),
+            counts_failed_rows: setup.failures.counts_failed_rows,
+            placeholder: setup.failures.placeholder.clone(),
+            join_condition: setup.failures.deferred_condition.as_ref().map(|it| Condition::new(it, true)),
             buffer: Buffer::new(Calls::new(&plan.calls)?, plan.is_batch, setup.limits),
             late_windows_max: setup.limits.late_windows.unwrap_or(u64::MAX),
             is_batch: plan.is_batch,
@@ -262,6 +271,34 @@ impl PartialPhase {
         Ok(count)
     }
 
+    fn is_placeholder(&self, row: Row<'_>) -> bool {
+        self.placeholder.as_ref().is_some_and(|it| it.matches(row))
+    }
+
+    fn has_failed(&self, row: Row<'_>) -> bool {
+        self.is_placeholder(row) || self.join_condition.as_ref().is_some_and(|it| it.test(row).is_err())
+    }
+
+    /// Makes `row` the current row, unless it fails.
+    #[inline(always)]
+    fn load(&mut self, row: Row<'_>, meta: &Meta, cx: &mut Context<'_>) -> bool {
+        if !self.counts_failed_rows {
+            return self.arguments.load(row, meta, cx);
+        }
+        let is_loaded = match self.join_condition.as_ref().and_then(|it| it.test(row).err()) {
+            Some(reason) => {
+                reject(row, meta, reason, cx);
+                false
+            }
+            None => !self.is_placeholder(row) && self.arguments.load(row, meta, cx),
+        };
+        if !is_loaded {
+            let group = self.buffer.find_or_create(row.key_in(&self.keys, &mut self.key), (0, FAILED_ROWS), meta);
+            self.buffer.count_row(group, FAILED_ROWS, meta);
+        }
+        is_loaded
+    }
+
     /// Emits the whole buffer.
     fn drain(&mut self, out: &mut Batch) -> StepResult {
         while self.next_group < self.buffer.len() {
@@ -297,7 +334,9 @@ impl Operator for PartialPhase {
             };
             if self.next_row == self.next_chunk {
                 self.next_chunk += CHUNK_ROWS;
-                if let Some(chunk) = rows.chunk(self.next_row) {
+                if let Some(chunk) = rows.chunk(self.next_row)
+                    && !(self.counts_failed_rows && indexes(chunk.all()).any(|it| self.has_failed(chunk.row(it))))
+                {
                     self.next_row += self.add_chunk(chunk, cx)?;
                     continue;
                 }
@@ -310,7 +349,7 @@ impl Operator for PartialPhase {
                 return Ok(Step::Yield);
             }
             self.next_row += 1;
-            if self.arguments.load(row, meta, cx)
+            if self.load(row, meta, cx)
                 && let Some(windows) = self.assign(row, meta, input_watermark, cx)?
             {
                 let key = row.key_in(&self.keys, &mut self.key);

@@ -100,7 +100,7 @@ impl Results {
                 false
             }
         };
-        if self.is_distinct && !is_final && passes == group.is_emitted {
+        if (self.is_distinct && !is_final && passes == group.is_emitted) || (!passes && group.failed_rows > 0) {
             return Ok(());
         }
         retract(key, window, group, cx.out)?;

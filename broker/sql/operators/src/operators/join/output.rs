@@ -14,6 +14,8 @@ pub(super) struct Output {
     pub(super) kind: JoinKind,
     arities: [usize; 2],
     condition: Option<Condition>,
+    /// The consumer rejects a pair for which the condition fails.
+    passes_failed_pairs: bool,
     /// Its pending row is the pair that was tested last.
     pair: Batch,
 }
@@ -22,7 +24,8 @@ impl Output {
     pub(super) fn new(plan: &Join, setup: &Setup) -> Output {
         let arities = [setup.inputs[0].len(), setup.inputs[1].len()];
         let condition = plan.condition.as_ref().map(|condition| Condition::new(condition, setup.is_strict));
-        Output { kind: plan.kind, arities, condition, pair: Batch::new(arities[0] + arities[1]) }
+        let passes_failed_pairs = setup.failures.deferred_condition.is_some();
+        Output { kind: plan.kind, arities, condition, passes_failed_pairs, pair: Batch::new(arities[0] + arities[1]) }
     }
 
     /// Whether a row and a stored row of the other input, with the same key, fulfil the condition.
@@ -37,6 +40,9 @@ impl Output {
         push_pair(&mut self.pair, input, stored)?;
         let Some(condition) = &self.condition else { return Ok(true) };
         Ok(condition.test(self.pair.pending()).unwrap_or_else(|reason| {
+            if self.passes_failed_pairs {
+                return true;
+            }
             let meta = Meta { weight: input.meta.weight.saturating_mul(stored_weight), ..*input.meta };
             cx.counts.rejected = cx.counts.rejected.saturating_add(meta.weight.max(0).unsigned_abs());
             cx.side.push(PAIR_PORT, self.pair.pending(), &meta, Cause::Rejected(reason));

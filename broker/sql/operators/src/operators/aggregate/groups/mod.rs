@@ -145,7 +145,7 @@ impl Groups {
             updates.for_each(drop);
             return Ok(());
         }
-        updates.try_for_each(|partial| self.group.add(&mut self.aggregator, cx.state, partial))?;
+        updates.try_for_each(|partial| self.group.add_or_count_failed(&mut self.aggregator, cx.state, partial))?;
         let is_empty = self.group.rows == 0;
         if is_empty {
             // A sum that has seen an infinity does not return to zero.
@@ -157,14 +157,16 @@ impl Groups {
                 self.closing.set(cx.state, (0, 0), key, &[])?;
             }
         } else if is_empty && !self.keeps_empty_groups {
-            retract(key, None, &mut self.group, cx.out)?;
+            if self.group.failed_rows == 0 {
+                retract(key, None, &mut self.group, cx.out)?;
+            }
         } else {
             self.results.update((key, None), &mut self.group, false, &mut self.aggregator, cx)?;
         }
         if is_empty {
             self.group.forget_times();
         }
-        let is_kept = !is_empty || self.group.is_emitted;
+        let is_kept = !is_empty || self.group.is_emitted || self.group.failed_rows > 0;
         cx.counts.kept[0] = (cx.counts.kept[0] + u64::from(is_kept)).saturating_sub(u64::from(exists));
         if let Some(ttl_ms) = self.ttl_ms {
             // A key whose rows are far behind the watermark is not idle.
