@@ -2,9 +2,8 @@
 //! columns by itself, so each one that compiles differently is replaced too.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use leat_admin::Caller;
 use leat_config::Overrides;
@@ -14,18 +13,17 @@ use leat_metadata::{ErrorKind, Image, Record, SQL_REVISION_LEVEL, Statement};
 use leat_plan::{ColumnOrigin, Encoding, Format, PhysicalPlan};
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX};
 use leat_planner::notice::{Code, Notice};
+use leat_protocol::Uuid;
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::connectors::evolution::switch_readers;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
-use super::connectors::evolution::places;
+use super::connectors::evolution::{check_keeps_places, places};
 use super::create::CreateAs;
 use super::migration::recomputation;
 use super::replace::{self, Continuation, conflict};
-use super::stored::{StoredStatement, store_all, to_record};
-use super::{EventSender, Failure, ScriptError, boxed, migration, progress, resolutions, schemas};
-
-const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+use super::stored::{StoredStatement, add_all, store_all, to_record};
+use super::{EventSender, Failure, ScriptError, boxed, migration, progress, resolutions, schemas, topics};
 
 /// The pipelines that change with a statement.
 #[derive(Default)]
@@ -42,21 +40,53 @@ pub(super) struct Readers {
 /// The readers of a connector's table, and the tables that they read and write. A broker replaces such tables by itself, and a
 /// plan that is compiled with the old columns of one must not overwrite a plan with the new ones.
 #[derive(Default)]
-struct PlannedWith(BTreeMap<String, Arc<Statement>>);
+struct PlannedWith {
+    statements: BTreeMap<String, Arc<Statement>>,
+    /// The topics that get new columns, and the names of all their readers. Another reader would keep the old columns.
+    topics: Vec<Uuid>,
+    readers: BTreeSet<String>,
+}
+
+/// The pipelines and connectors that read or write the records of one of these topics.
+fn readers_of<'a>(image: &'a Image, topics: &[Uuid]) -> impl Iterator<Item = &'a String> {
+    let reads = |it: &&Arc<Statement>| it.topics.iter().flat_map(|it| it.inputs()).any(|it| topics.contains(&it));
+    let connectors = image.live_connectors().filter(|it| topics.contains(&it.topic_id())).map(|it| &it.name);
+    image.statements().filter(reads).map(|it| &it.name).chain(connectors)
+}
 
 impl PlannedWith {
+    /// Nothing, unless `replaced` is a connector's table.
+    fn new(image: &Image, replaced: &Statement, followers: &[CatalogEntry]) -> PlannedWith {
+        let Some(connector) = image.connector(&replaced.name) else { return PlannedWith::default() };
+        let tables = followers.iter().flat_map(|it| &it.plan).flat_map(|plan| {
+            plan.sources().map(|it| &it.name).chain([&plan.output().topic]).filter(|it| image.connector(it).is_some())
+        });
+        let statements =
+            tables.chain(followers.iter().map(|it| &it.statement.name)).filter_map(|it| image.statement(it));
+        let outputs = followers.iter().filter_map(|it| Some(it.statement.topics.as_ref()?.output));
+        let topics = Vec::from_iter(outputs.chain([connector.topic_id()]));
+        PlannedWith {
+            statements: statements.map(|it| (it.name.clone(), it.clone())).collect(),
+            readers: readers_of(image, &topics).cloned().collect(),
+            topics,
+        }
+    }
+
     fn check(&self, image: &Image) -> Result<(), Failure> {
         let is_same = |old: &Statement| {
             image.statement(&old.name).is_some_and(|it| (&it.text, &it.plan) == (&old.text, &old.plan))
         };
-        self.0.values().find(|old| !is_same(old)).map_or(Ok(()), |old| {
-            Err(Failure::new(ErrorKind::Retriable, format!("{} was changed meanwhile: try again", old.name)))
-        })
+        let changed = self.statements.values().find(|old| !is_same(old)).map(|old| &old.name);
+        changed
+            .or_else(|| readers_of(image, &self.topics).find(|it| !self.readers.contains(*it)))
+            .map_or(Ok(()), |name| {
+                Err(Failure::new(ErrorKind::Retriable, format!("{name} was changed meanwhile: try again")))
+            })
     }
 
     /// After a change of its own.
     fn update(&mut self, image: &Image, name: &str) {
-        if let Some((old, new)) = self.0.get_mut(name).zip(image.statement(name)) {
+        if let Some((old, new)) = self.statements.get_mut(name).zip(image.statement(name)) {
             *old = new.clone();
         }
     }
@@ -95,12 +125,7 @@ impl Readers {
     ) -> Result<Readers, Failure> {
         let image = pipelines.server.image();
         let followers = followers(pipelines, old, new).await?;
-        let tables = followers.graphs.iter().flat_map(|it| &it.plan).flat_map(|plan| {
-            plan.sources().map(|it| &it.name).chain([&plan.output().topic]).filter(|it| image.connector(it).is_some())
-        });
-        let names = tables.chain(followers.graphs.iter().map(|it| &it.statement.name));
-        let statements = names.filter(|_| image.connector(&old.name).is_some()).filter_map(|it| image.statement(it));
-        let planned_with = PlannedWith(statements.map(|it| (it.name.clone(), it.clone())).collect());
+        let planned_with = PlannedWith::new(&image, old, &followers.graphs);
         Ok(Readers { planned_with, ..Readers::compile(pipelines, followers).await? })
     }
 
@@ -160,11 +185,13 @@ impl Readers {
         let statements = std::mem::take(&mut self.generations);
         let names = Vec::from_iter(statements.iter().filter(|it| it.pipeline.is_some()).map(|it| it.name.clone()));
         let records = Vec::from_iter(statements.into_iter().map(to_record).chain(further_records));
-        if !self.planned_with.0.is_empty() {
-            pipelines.server.sync_image(METADATA_TIMEOUT).await?;
-            self.planned_with.check(&pipelines.server.image())?;
-        }
-        if !records.is_empty() {
+        if !self.planned_with.topics.is_empty() {
+            topics::transact(&pipelines.server, &Caller::internal(), |transaction| {
+                self.planned_with.check(transaction.image())?;
+                add_all(pipelines, transaction, records.clone())
+            })
+            .await?;
+        } else if !records.is_empty() {
             store_all(pipelines, records).await?;
         }
         names.iter().for_each(|name| self.planned_with.update(&pipelines.server.image(), name));
@@ -351,6 +378,9 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
         }
         if let Some(reason) = definitions.and_then(format_mismatch).filter(|_| old.topics.is_none()) {
             return Err(would_change(reader, name).with_hint(&format!("It cannot follow, because {reason}.")));
+        }
+        if is_table_source {
+            check_keeps_places(&before, &after, reader)?;
         }
         notices.extend(definitions.and_then(format_warning));
         match (&reader.plan, recompiled.recompiled_plan()) {

@@ -1,7 +1,9 @@
 //! `SHOW CONNECTORS`.
 
 use futures_util::future::join_all;
+use leat_connector_api::Role;
 use leat_metadata::Connector;
+use leat_planner::compile::Definition;
 use leat_planner::notice::{Code, Notice};
 use leat_sql_catalog::AuthContext;
 use leat_sql_runtime::Pipelines;
@@ -71,12 +73,17 @@ async fn rejection_notice(pipelines: &Pipelines, connector: &Connector) -> Optio
     if connector.is_dropped() || !has_rejected(pipelines, connector).await? {
         return None;
     }
-    let name = &connector.name;
+    let (name, catalog) = (&connector.name, pipelines.catalog(&pipelines.server.image()));
+    let has_key = |it: &Definition| it.connector_role() == Some(Role::TableSink) && !it.physical_columns().1.is_empty();
+    let remedy = match catalog.definitions.get(name).is_some_and(has_key) {
+        true => format!(" Once they are, RESUME {name} RESYNC deletes the stale ones."),
+        false => String::new(),
+    };
     Some(Notice::new(
         Code::RejectedRows,
         format!(
-            "Connector '{name}' has rejected rows, which are missing or stale unless they were corrected since. For \
-             the reasons, run: leat consume {name}-rejected --until latest --json"
+            "Connector '{name}' has rejected rows, which are missing or stale unless they were corrected since.{remedy} \
+             For the reasons, run: leat consume {name}-rejected --until latest --json"
         ),
     ))
 }

@@ -77,6 +77,34 @@ def test_a_result_that_fails_keeps_the_previous_row(rig: Rig) -> None:
     db.wait_rows("TABLE o ORDER BY 1", [(1, "10"), (2, "5")])
 
 
+def test_a_group_stays_while_it_has_a_row_that_fails(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, u int, n int", "SELECT n, 1 + n % 3, 1 FROM generate_series(1, 300) n")
+    source.create("u", "id int PRIMARY KEY, n int", "VALUES (1, 1), (2, 1), (3, 1)")
+    queries = {
+        "counted": "SELECT t.u, COUNT(*) FROM t JOIN u ON u.id = t.u WHERE t.n / u.n > 0 GROUP BY t.u",
+        "summed": "SELECT t.u, SUM(t.n / u.n) FROM t JOIN u ON u.id = t.u GROUP BY t.u HAVING COUNT(*) > 1",
+        "computed": "SELECT t.u + 0, COUNT(*) * MAX(t.n / u.n) FROM t JOIN u ON u.id = t.u GROUP BY 1",
+    }
+    source.read("t")
+    source.read("u")
+    for name, query in queries.items():
+        db.execute(f"CREATE TABLE {name} (id int PRIMARY KEY, n bigint, mark text)")
+        leat.sql(sink(f"{name} (id INT PRIMARY KEY NOT ENFORCED, n BIGINT)", name) + f"INSERT INTO {name} {query}")
+        db.wait_rows(f"SELECT id, n FROM {name} ORDER BY 1", [(1, 100), (2, 100), (3, 100)])
+        db.execute(f"UPDATE {name} SET mark = 'kept'")
+    for change, expected in (
+        ("UPDATE u SET n = 0 WHERE id < 3; DELETE FROM t WHERE id <= 3", [(1, 100), (2, 100), (3, 99)]),
+        ("ALTER TABLE t ALTER id TYPE bigint; DELETE FROM t WHERE id <= 6", [(1, 100), (2, 100), (3, 98)]),
+        ("UPDATE u SET n = 1 WHERE id = 1", [(1, 98), (2, 100), (3, 98)]),
+        ("DELETE FROM t WHERE u = 2", [(1, 98), (3, 98)]),
+    ):
+        db.execute(change)
+        for name in queries:
+            db.wait_rows(f"TABLE {name} ORDER BY 1", [(*row, "kept") for row in expected])
+        leat.restart(1)
+
+
 def test_smoke_a_failure_after_a_join_or_an_aggregate_keeps_the_previous_row(rig: Rig) -> None:
     source, db, leat = Source(rig), rig.db, rig.leat
     source.create("t", "id int PRIMARY KEY, u int, n int", "VALUES (1, 1, 1), (2, 1, 2), (3, 2, 0)")
@@ -89,6 +117,11 @@ def test_smoke_a_failure_after_a_join_or_an_aggregate_keeps_the_previous_row(rig
         "having": "SELECT id, 10 / SUM(n) FROM t GROUP BY id HAVING 10 / SUM(n) > 0",
         "argument": "SELECT id, SUM(10 / n) FROM t GROUP BY id",
         "rejoined": "SELECT x.id, x.n FROM (SELECT id, u, 10 / SUM(n) AS n FROM t GROUP BY id, u) x JOIN u ON u.id = x.u",
+        "condition": "SELECT t.id, u.n / GREATEST(t.n, 1) FROM t JOIN u ON u.id = t.u AND u.n / t.n > 0",
+        "summed": "SELECT t.id, SUM(u.n / t.n) FROM t JOIN u ON u.id = t.u GROUP BY t.id",
+        "summed_having": "SELECT t.id, MAX(u.n / t.n) FROM t JOIN u ON u.id = t.u GROUP BY t.id HAVING COUNT(*) > 0",
+        "summed_where": "SELECT t.id, SUM(u.n / GREATEST(t.n, 1)) FROM t JOIN u ON u.id = t.u WHERE u.n / t.n > 0 GROUP BY t.id",
+        "summed_outer": "SELECT t.id, SUM(u.n / t.n) FROM t LEFT JOIN u ON u.id = t.u WHERE u.n / t.n > 0 GROUP BY t.id",
         "ranked": "SELECT id, 10 / n FROM (SELECT *, ROW_NUMBER() OVER (ORDER BY id) AS r FROM t) x WHERE r <= 3",
     }
     source.read("t")
@@ -223,3 +256,11 @@ def test_an_unreadable_record_of_a_table_deletes_no_row(rig: Rig) -> None:
         INSERT INTO u VALUES (1, 1), (2, 2); {sink("o", "o")} INSERT INTO o SELECT * FROM u""")
     leat.command("produce", "u", "--key-delimiter", "|", text='{"id":1}|garbage\n{"id":2}|{"id":2,"v":"x"}\n{"id":3}|{"id":3,"v":3}\n')
     db.wait_rows("TABLE o ORDER BY 1", [(1, 1), (2, 2), (3, 3)])
+
+
+def test_a_sink_of_a_view_without_a_key_gets_a_warning(rig: Rig) -> None:
+    leat = copied(rig).leat
+    for name, query in ("keyed", "SELECT id, v FROM t"), ("unkeyed", "SELECT v FROM t UNION ALL SELECT v FROM t"):
+        leat.sql(f"CREATE MATERIALIZED VIEW {name} AS {query}")
+        leat.sql(sink(f"o_{name} FROM {name}", name, ", 'auto-create'='true'"))
+        assert ("only a hidden key" in str(leat.notices)) == (name == "unkeyed"), leat.notices

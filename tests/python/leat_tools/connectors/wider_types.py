@@ -190,6 +190,41 @@ def test_a_row_whose_result_fails_stays_through_the_change(rig: Rig) -> None:
     db.wait_rows("SELECT id, n, mark FROM ratio WHERE id IN (1, 2) ORDER BY 1", [(1, 4, "kept"), (2, 1.5, None)])
 
 
+def test_resync_deletes_the_old_rows_that_a_failure_has_kept(rig: Rig) -> None:
+    query = "SELECT t.u, SUM(u.n / t.n) FROM t JOIN u ON u.id = t.u GROUP BY t.u"
+    pipelines, db = Pipelines(rig, "int", {"ratio": query}), rig.db
+    db.execute("UPDATE t SET n = 0 WHERE u < 3")
+    rig.leat.wait_rows("SELECT n FROM sums WHERE u = 1", [[0]])
+    pipelines.widen("numeric(14, 2)")
+    wait_until("the old rows are kept", lambda: any("keeps the old rows" in log for log in rig.logs().values()))
+    db.execute("DELETE FROM t WHERE u = 2; UPDATE t SET n = 5")
+    db.wait_rows("SELECT n FROM ratio WHERE id = 1", [(4,)])
+    rig.leat.sql("SHOW CONNECTORS")
+    assert "RESUME ratio RESYNC" in str(rig.leat.notices)
+    rig.leat.sql("RESUME ratio RESYNC")
+    pipelines.check()
+    pipelines.check_marks()
+
+
+def test_a_pipeline_that_starts_during_the_change_rounds_nothing(rig: Rig) -> None:
+    pipelines, db = Pipelines(rig, "numeric(9, 1)", {}), rig.db
+    names = [f"o{n}" for n in range(6)]
+    for name in names:
+        db.execute(f"CREATE TABLE {name} (u int PRIMARY KEY, n numeric(9, 1))")
+        rig.leat.sql(sink(name, name))
+        db.execute(f"ALTER TABLE {name} ALTER n TYPE numeric(12, 3)")
+    pipelines.widen("numeric(12, 3)")
+    db.execute("UPDATE t SET n = 1.125")
+    unwarned = []
+    for name in names:
+        rig.leat.sql(f"INSERT INTO {name} SELECT u, MAX(n) FROM t GROUP BY u")
+        if not any(text in str(rig.leat.notices) for text in ("are rounded", "old columns")):
+            unwarned.append(name)
+    for name in unwarned:
+        db.wait_rows(f"TABLE {name} ORDER BY 1", db.execute("SELECT u, MAX(n) FROM t GROUP BY u ORDER BY 1"))
+    assert unwarned
+
+
 def test_a_sink_of_a_view_gets_the_places_of_a_sum(rig: Rig) -> None:
     pipelines, db = Pipelines(rig, "numeric(5, 2)", {}), rig.db
     db.execute("CREATE TABLE direct (u int PRIMARY KEY, n numeric)")

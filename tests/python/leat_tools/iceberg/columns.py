@@ -280,6 +280,20 @@ def test_a_sink_of_a_sum_keeps_its_rows_while_the_view_is_computed_again(rig: Ri
     wait_until("the source warns", lambda: "Its target cannot get the new types" in str(leat.connectors()["t"]["warnings"]))
 
 
+def test_a_source_keeps_its_types_if_a_pipeline_would_round_them(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    rig.db.execute("CREATE TABLE t (id int PRIMARY KEY, v int); ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1, 1)")
+    leat.sql(f"CREATE TABLE t WITH ('connector'='postgres-cdc', 'table-name'='t', {rig.db.options()})")
+    sink = Sink(rig, leat, lake, "lake")
+    sink.read_query("SELECT id, v FROM t")
+    sink.verify([(1, 1)])
+    rig.db.execute("ALTER TABLE t ALTER v TYPE numeric(12, 2); INSERT INTO t VALUES (3, 3)")
+    wait_until("the source warns", lambda: "INSERT_lake_1 would round v to INT" in str(leat.connectors()["t"]["warnings"]))
+    sink.verify([(1, 1), (3, 3)])
+    leat.sql("TERMINATE INSERT_lake_1")
+    wait_until("the source follows", lambda: "DECIMAL(12, 2)" in str(leat.sql("DESCRIBE t")))
+
+
 def test_a_rejected_record_is_not_also_appended_once_its_column_is_wider(rig: Rig) -> None:
     leat = rig.writers(lake := rig.in_directory())
     declare(leat, "input", "n INT", partitions=1)

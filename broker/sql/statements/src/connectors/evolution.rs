@@ -156,17 +156,36 @@ fn selected_types(catalog: &Catalog, insert: &Statement) -> Vec<(String, Type)> 
     }
 }
 
+/// The columns of a sink that round what an `INSERT INTO` selects.
+fn rounded_columns(catalog: &Catalog, sink: &str, selected: &[(String, Type)]) -> Columns {
+    let mut columns = catalog.definitions.get(sink).map(|it| it.physical_columns().0).unwrap_or_default();
+    columns.retain(|(name, column)| selected.iter().any(|it| it.0 == *name && with_places_of(column, &it.1).is_some()));
+    columns
+}
+
 /// The target may have gained places while no pipeline wrote its sink.
 pub(crate) fn rounding_notices(catalog: &Catalog, sink: &str, selected: &[(String, Type)]) -> Vec<Notice> {
-    let columns = catalog.definitions.get(sink).map(|it| it.physical_columns().0).unwrap_or_default();
-    let is_rounded = |(name, column): &(String, _)| {
-        selected.iter().any(|it| it.0 == *name && with_places_of(column, &it.1).is_some())
-    };
     let notice = |(name, column): (String, LogicalType)| {
         let remedy = format!("If its target has more places, run CREATE OR REPLACE TABLE {sink} first");
         Notice::new(Code::ExistingData, format!("The values of {name} are rounded to {column}. {remedy}."))
     };
-    columns.into_iter().filter(is_rounded).map(notice).collect()
+    rounded_columns(catalog, sink, selected).into_iter().map(notice).collect()
+}
+
+/// Fails if a change would make an `INSERT INTO` round the values that it has written to a sink as they were.
+pub(crate) fn check_keeps_places(before: &Catalog, after: &Catalog, reader: &CatalogEntry) -> Result<(), Failure> {
+    let sink = reader.plan.as_ref().filter(|_| reader.definition().is_none()).map(|it| &it.output().name);
+    let Some((sink, kind)) = sink.and_then(|it| Some((it, after.definitions.get(it)?.connector_kind()?))) else {
+        return Ok(());
+    };
+    let [old, new] = [before, after].map(|it| rounded_columns(it, sink, &selected_types(it, &reader.statement)));
+    let Some((name, column)) = new.iter().find(|new| old.iter().all(|old| old.0 != new.0)) else { return Ok(()) };
+    let reader = &reader.statement.name;
+    let remedy = match kind.evolves_target {
+        true => format!("TERMINATE {reader}, and then write another table or CAST the value"),
+        false => format!("give {sink} the places first, or TERMINATE {reader}"),
+    };
+    Err(conflict(format!("{reader} would round {name} to {column}: {remedy}")))
 }
 
 /// The type that holds a column's values and a decimal's, if the column would round that.

@@ -1,9 +1,11 @@
 //! Which topics a sink can read with `FROM`. It keeps no rows, so their records must simply be its changes.
 
+use leat_connector_api::Role;
 use leat_metadata::record::StatementStored;
 use leat_metadata::{Connector, SQL_REVISION_LEVEL, Statement};
 use leat_plan::Source;
-use leat_planner::compile::{Definition, SourceKind};
+use leat_planner::compile::{Definition, SourceKind, is_hidden_column};
+use leat_planner::notice::{Code, Notice};
 use leat_sql_runtime::{CatalogEntry, Pipelines};
 use leat_values::logical::LogicalType;
 
@@ -41,6 +43,18 @@ pub(super) async fn check(pipelines: &Pipelines, table: &Definition) -> Result<(
     };
     let remedy = "Use a materialized view of it, or INSERT INTO a sink with columns";
     Err(conflict(format!("a sink cannot read {name} directly: {reason}. {remedy}")))
+}
+
+/// A table format has no columns of others, which a deletion would erase.
+pub(super) fn hidden_key_warning(table: &Definition) -> Option<Notice> {
+    let (input, (columns, key)) = (&table.sink_input()?.source.name, table.physical_columns());
+    let is_hidden = !key.is_empty() && key.iter().all(|&index| is_hidden_column(&columns[index].0));
+    let message = format!(
+        "{input} has only a hidden key, so a row can be deleted and inserted again when one of its values or types \
+         changes. To keep other columns of the target, select a key in {input}."
+    );
+    let is_shared = table.connector_kind().is_some_and(|it| it.role == Role::TableSink && !it.evolves_target);
+    (is_hidden && is_shared).then(|| Notice::warning(Code::ExistingData, message))
 }
 
 /// Whether a sink that has the first definition of its input still reads the records of the second.

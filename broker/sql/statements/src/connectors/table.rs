@@ -75,6 +75,7 @@ async fn try_create(
     let connection = define.connection.as_ref().map(|it| connection::require(&image, &it.text)).transpose()?;
     if !replaces {
         boxed(super::input::check(pipelines, &declared)).await?;
+        out.send_notices(Vec::from_iter(super::input::hidden_key_warning(&declared))).await?;
     }
     let mut connector = if replaces {
         Arc::unwrap_or_clone(require(&image, name)?)

@@ -133,8 +133,8 @@ async fn replace(
         let record = match state {
             State::Recomputed => StatementStored { replaces: true, recomputes: true, ..record },
             State::Restored(added_partitions) => {
-                let cleanup = boxed(recomputation::cleanup(server, old)).await?;
-                StatementStored { replaces: true, added_partitions, cleanup, ..record }
+                let record = StatementStored { replaces: true, added_partitions, ..record };
+                boxed(recomputation::with_cleanup(server, old, record)).await?
             }
         };
         pipeline_topics::create_and_store(pipelines, caller, (&record, plan), options).await

@@ -9,7 +9,7 @@ use std::time::Duration;
 use leat_admin::Caller;
 use leat_connector_api::Role;
 use leat_connector_api::descriptors::Descriptor;
-use leat_metadata::record::{OutputCleaned, OutputCleanup};
+use leat_metadata::record::{OutputCleaned, OutputCleanup, StatementStored};
 use leat_metadata::{Image, Kind};
 use leat_node::server::Server;
 use leat_plan::PhysicalPlan;
@@ -85,11 +85,16 @@ pub(crate) async fn run(
     Ok(std::iter::once(recomputes).chain(delay).map(|it| Notice::new(Code::PipelineState, it)).collect())
 }
 
-/// What the successor of a pipeline deletes. That has stopped at a savepoint, and so has written all its rows.
-pub(super) async fn cleanup(server: &Server, old: &CatalogEntry) -> Result<Option<OutputCleanup>, Failure> {
+/// Gives the record of a pipeline's successor the stale rows to delete. The pipeline has stopped at a savepoint, and so has
+/// written all its rows.
+pub(super) async fn with_cleanup(
+    server: &Server,
+    old: &CatalogEntry,
+    successor: StatementStored,
+) -> Result<StatementStored, Failure> {
     let (statement, image) = (&old.statement, server.image());
     if !statement.recomputes {
-        return Ok(None);
+        return Ok(successor);
     }
     // A sink keeps the previous row of a key whose result fails, and that row cannot be told from a stale one.
     let keeps_rows = old.plan.as_ref().and_then(PhysicalPlan::graph).is_some_and(|it| it.limits.keeps_previous_rows);
@@ -100,11 +105,14 @@ pub(super) async fn cleanup(server: &Server, old: &CatalogEntry) -> Result<Optio
         tracing::warn!(
             pipeline = statement.name,
             "a pipeline has rejected rows while it computed its result again, so its sink keeps the old rows that it \
-             has not replaced; to delete them, rebuild the target"
+             has not replaced; correct those rows, and RESUME the sink with RESYNC"
         );
-        return Ok(None);
+        // Outside its lineage, they are the rows of ended pipelines.
+        return Ok(StatementStored { lineage: vec![statement.number], ..successor });
     }
-    Ok(Some(OutputCleanup { coordinator: server.node_id, writers: statement.lineage.clone(), ..Default::default() }))
+    let cleanup =
+        OutputCleanup { coordinator: server.node_id, writers: statement.lineage.clone(), ..Default::default() };
+    Ok(StatementStored { cleanup: Some(cleanup), ..successor })
 }
 
 /// On the metadata leader, deletes the stale rows of each pipeline that has caught up. Runs until the broker stops.
