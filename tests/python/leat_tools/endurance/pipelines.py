@@ -88,3 +88,38 @@ class Totals(Workload):
     def check_restored(self) -> None:
         self.counts = self.marked
         self.run()
+
+
+class Balance(Workload):
+    """Subtracts one view of `events` from another. The difference is 0 only if both are read at the same cut."""
+
+    interval_s = 5
+
+    def __init__(self, name: str, events: Events, first: int) -> None:
+        super().__init__(name, events.brokers)
+        self.events, self.first, self.count = events, first, 0
+
+    def create(self) -> None:
+        for view, key in ("by_lane", "lane"), ("by_parity", "id % 2"):
+            self.declare(f"CREATE MATERIALIZED VIEW {view} WITH (partitions=1) AS SELECT {key} AS k, COUNT(*) AS n, SUM(amount) AS total"
+                         f" FROM events WHERE id >= {self.first} GROUP BY 1")
+        self.declare(f"CREATE MATERIALIZED VIEW {self.name} WITH (partitions=1) AS SELECT SUM(n) AS n, SUM(total) AS total"
+                     " FROM (SELECT n, total FROM by_lane UNION ALL SELECT 0, -total FROM by_parity) AS both_views")
+
+    def step(self) -> None:
+        for count, total in self.brokers.sql(f"SELECT n, total FROM {self.name} WHERE n IS NOT NULL"):
+            expect(f"the difference of the views after {count} events", total, 0)
+            if count < self.count:
+                raise Violation(f"the count went back from {self.count} to {count}")
+            self.checked(count - self.count)
+            self.count = count
+
+    def backlog(self) -> str | None:
+        return f"the count is {self.count}" if self.first + self.count < self.events.end else None
+
+    def mark(self) -> None:
+        self.marked = self.count
+
+    def check_restored(self) -> None:
+        self.count = self.marked
+        self.run()

@@ -31,7 +31,7 @@ from .groups import Group, Member
 from .logs import Logs
 from .mirror import Mirrored
 from .model import Delivery, amount
-from .pipelines import WINDOW_IDS, Totals, pipelines
+from .pipelines import WINDOW_IDS, Balance, Totals, pipelines
 from .postgres import Dashboard, Upserts
 from .reader import Reader
 from .resources import JUDGED_S_MIN, WARM_UP_S, Resources, is_flat
@@ -95,7 +95,7 @@ class Scenario:
         retry(brokers.sql, "CREATE OR REPLACE FUNCTION triple(x BIGINT) RETURNS BIGINT RETURN x * 3")
         self.actions.pipelines += (added := pipelines(events, "new", first, "triple(amount)"))
         self.supervisor.start(
-            *added, Dashboard("dashboard", events, first), Upserts("upserts", brokers),
+            *added, Dashboard("dashboard", events, first), Balance("balance", events, first), Upserts("upserts", brokers),
             Mirror(brokers, self.database), Ledger(events, first, self.database), Webhook(events, first),
             self.mirrored, Reader(brokers, "mirrored", Delivery(), lambda: self.mirrored.end))
         self.wait_for_checks("the new features run")
@@ -141,6 +141,9 @@ class Scenario:
         eventually("the cluster's problems", lambda: [
             problem for problem in json.loads(brokers.http("GET", "/v1/cluster/health"))["problems"] if problem["severity"] != "notice"], [])
         retry(brokers.command, "doctor")
+        for server in brokers.servers.values():
+            if not (server.data_dir / "journal").exists():
+                self.supervisor.fail("journal", f"{server.data_dir.name} has no journal after the upgrade")
         if not any(retry(brokers.metric, node, "leat_remote_downloads_total") for node in brokers.nodes):
             self.supervisor.fail("tiered", "no record was read from the store")
 
