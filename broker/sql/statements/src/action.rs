@@ -104,8 +104,9 @@ pub(super) async fn execute(
             boxed(control::advance(pipelines, (&stream, &topic), to_ms, wait, out)).await
         }
         Action::Savepoint { pipeline, name } => {
-            boxed(control::wait_for_progress(pipelines, catalog, &pipeline)).await?;
-            boxed(savepoint::take(pipelines, catalog, &pipeline, &name, out)).await
+            let pipeline = &catalog.pipeline(&pipeline)?.statement.name;
+            let catalog = boxed(control::wait_for_progress(pipelines, pipeline)).await?;
+            boxed(savepoint::take(pipelines, &catalog, pipeline, &name, out)).await
         }
         Action::DropSavepoint { name, if_exists } => boxed(savepoint::drop(server, &name, if_exists, out)).await,
     }

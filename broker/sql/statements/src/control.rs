@@ -1,5 +1,6 @@
 //! `PAUSE`, `RESUME` and `ADVANCE`, and the checks of a pipeline's state.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use leat_metadata::record::PipelinePaused;
@@ -112,14 +113,20 @@ pub(super) async fn require_progress(pipelines: &Pipelines, catalog: &Catalog, n
 }
 
 /// Like [`require_progress`], but lets a stall pass first. A busy pipeline has those whenever a cut of its source takes long.
-pub(super) async fn wait_for_progress(pipelines: &Pipelines, catalog: &Catalog, name: &str) -> Result<(), Failure> {
+/// Returns the catalog by then, since the stall may have been a migration.
+pub(super) async fn wait_for_progress(pipelines: &Pipelines, name: &str) -> Result<Arc<Catalog>, Failure> {
     let deadline = Instant::now() + STALL_TIMEOUT;
     loop {
-        match require_progress(pipelines, catalog, name).await {
-            Err(stall) if stall.kind() == ErrorKind::Retriable && Instant::now() < deadline => {
-                tokio::time::sleep(STALL_POLL_INTERVAL).await;
+        let image = pipelines.server.image();
+        let catalog = pipelines.catalog(&image);
+        let progress = require_progress(pipelines, &catalog, name).await;
+        let is_current = pipelines.server.image().statement(name) == image.statement(name);
+        match progress {
+            Ok(()) if is_current => return Ok(catalog),
+            Err(failure) if failure.kind() != ErrorKind::Retriable || Instant::now() >= deadline => {
+                return Err(failure);
             }
-            result => return result,
+            _ => tokio::time::sleep(STALL_POLL_INTERVAL).await,
         }
     }
 }

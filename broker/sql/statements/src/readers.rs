@@ -18,7 +18,7 @@ use leat_sql_catalog::recompile;
 use leat_sql_runtime::connectors::evolution::switch_readers;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
-use super::connectors::evolution::{check_keeps_places, places};
+use super::connectors::evolution::{check_keeps_places, rounds};
 use super::create::CreateAs;
 use super::migration::recomputation;
 use super::replace::{self, Continuation, conflict};
@@ -380,7 +380,7 @@ async fn followers(pipelines: &Pipelines, old: &Statement, new: &StoredStatement
             return Err(would_change(reader, name).with_hint(&format!("It cannot follow, because {reason}.")));
         }
         if is_table_source {
-            check_keeps_places(&before, &after, reader)?;
+            check_keeps_places([&before, &after], name, reader)?;
         }
         notices.extend(definitions.and_then(format_warning));
         match (&reader.plan, recompiled.recompiled_plan()) {
@@ -476,7 +476,7 @@ fn keeps_columns((old, new): (&Definition, &Definition)) -> bool {
 }
 
 fn gains_places((old, new): (&Definition, &Definition)) -> bool {
-    old.columns.iter().zip(&new.columns).any(|(old, new)| places(&new.data_type) > places(&old.data_type))
+    old.columns.iter().zip(&new.columns).any(|(old, new)| rounds(&old.logical_type, &new.logical_type))
 }
 
 fn only_changes_delay((old, new): (&Definition, &Definition)) -> bool {

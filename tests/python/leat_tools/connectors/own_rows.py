@@ -122,6 +122,8 @@ def test_smoke_a_failure_after_a_join_or_an_aggregate_keeps_the_previous_row(rig
         "summed_having": "SELECT t.id, MAX(u.n / t.n) FROM t JOIN u ON u.id = t.u GROUP BY t.id HAVING COUNT(*) > 0",
         "summed_where": "SELECT t.id, SUM(u.n / GREATEST(t.n, 1)) FROM t JOIN u ON u.id = t.u WHERE u.n / t.n > 0 GROUP BY t.id",
         "summed_outer": "SELECT t.id, SUM(u.n / t.n) FROM t LEFT JOIN u ON u.id = t.u WHERE u.n / t.n > 0 GROUP BY t.id",
+        "nested": "WITH s AS (SELECT t.id, u.n / t.n AS n FROM t JOIN u ON u.id = t.u) SELECT id, n FROM s WHERE n > 0",
+        "summed_nested": "SELECT id, SUM(n) FROM (SELECT t.id, u.n / t.n AS n FROM t JOIN u ON u.id = t.u) s WHERE n > 0 GROUP BY id",
         "ranked": "SELECT id, 10 / n FROM (SELECT *, ROW_NUMBER() OVER (ORDER BY id) AS r FROM t) x WHERE r <= 3",
     }
     source.read("t")
@@ -264,3 +266,22 @@ def test_a_sink_of_a_view_without_a_key_gets_a_warning(rig: Rig) -> None:
         leat.sql(f"CREATE MATERIALIZED VIEW {name} AS {query}")
         leat.sql(sink(f"o_{name} FROM {name}", name, ", 'auto-create'='true'"))
         assert ("only a hidden key" in str(leat.notices)) == (name == "unkeyed"), leat.notices
+
+
+def test_a_pair_that_fails_hides_no_other_row_of_its_key(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n int", "VALUES (1, 12)")
+    source.create("u", "id int PRIMARY KEY, t int, n int", "VALUES (1, 1, 0), (2, 1, 1), (3, 1, 0)")
+    source.read("t")
+    source.read("u")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, u int)")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT t.id, u.id FROM t JOIN u ON u.t = t.id AND t.n / u.n > 0")
+    db.wait_rows("TABLE o", [(1, 2)])
+    for change, expected in (
+        ("INSERT INTO u VALUES (4, 1, 0), (5, 1, 1), (6, 1, 0)", [(1, 5)]),
+        ("DELETE FROM u WHERE id = 5", [(1, 2)]),
+        ("DELETE FROM u WHERE id = 2; UPDATE u SET n = 1 WHERE id = 3", [(1, 3)]),
+        ("DELETE FROM u", []),
+    ):
+        db.execute(change)
+        db.wait_rows("TABLE o", expected)

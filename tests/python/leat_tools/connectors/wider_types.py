@@ -127,8 +127,8 @@ def test_a_replacement_by_hand_can_meet_that_of_the_source(rig: Rig) -> None:
         db.execute(f"ALTER TABLE o ALTER total TYPE numeric(38, {scale}); ALTER TABLE t ALTER n TYPE numeric({4 + scale}, {scale})")
         db.execute(f"UPDATE t SET n = n + 1e-{scale}")
         time.sleep(0.03 * (scale - 2))
-        replace(leat, "t")
         leat.sql(sink("o", "o").replace("CREATE", "CREATE OR REPLACE"))
+        replace(leat, "t")
         db.execute("UPDATE t SET n = n + 1")
         db.wait_rows("TABLE o ORDER BY 1", db.execute(f"{query} ORDER BY 1"))
 
@@ -246,3 +246,39 @@ def test_a_pipeline_that_would_post_its_rows_again_keeps_the_source_from_followi
     db.execute(f"INSERT INTO t VALUES (3, {2**35})")
     leat.sql("TERMINATE INSERT_hook_1")
     leat.wait_rows("SELECT n::bigint FROM t WHERE id = 3", [[2**35]])
+
+
+def test_renamed_arrays_and_reals_are_not_rounded(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, a numeric(5, 1)[], r real", "VALUES (1, '{1.5}', 1.5)")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, b numeric(5, 1)[], s real)")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT id, a, r FROM t")
+    assert "rounded" not in str(leat.notices)
+    db.wait_rows("TABLE o", db.execute("TABLE t"))
+    for table, array, real in ("o", "b", "s"), ("t", "a", "r"):
+        db.execute(f"ALTER TABLE {table} ALTER {array} TYPE numeric(9, 4)[], ALTER {real} TYPE double precision")
+    db.execute("UPDATE t SET a = '{1.2345}', r = 1.23456789012345")
+    db.wait_rows("TABLE o", db.execute("TABLE t"))
+
+
+def test_a_column_is_added_although_the_sink_has_always_rounded_another(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n numeric(9, 4)", "VALUES (1, 1.5)")
+    source.read("t", options=", 'schema.change.behavior'='evolve'")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, n numeric(9, 2))")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT * FROM t")
+    db.execute("ALTER TABLE o ADD note text; ALTER TABLE t ADD note text; UPDATE t SET note = 'a'")
+    db.wait_rows("TABLE o", [(1, 1.5, "a")])
+
+
+def test_a_renamed_or_computed_integer_gets_wider_in_its_sink(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n int", "VALUES (1, 1)")
+    source.read("t")
+    db.execute("CREATE TABLE o (k int PRIMARY KEY, copied int, doubled int)")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT id, n, n + n FROM t")
+    db.wait_rows("TABLE o", [(1, 1, 2)])
+    db.execute("ALTER TABLE o ALTER k TYPE bigint, ALTER copied TYPE bigint, ALTER doubled TYPE bigint")
+    db.execute(f"ALTER TABLE t ALTER id TYPE bigint, ALTER n TYPE bigint; INSERT INTO t VALUES ({2**40}, {2**40})")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, 1, 2), (2**40, 2**40, 2**41)])

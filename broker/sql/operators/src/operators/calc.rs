@@ -6,7 +6,7 @@ use leat_rows::codec::{CorruptState, tag};
 use leat_rows::{Batch, Meta, Row};
 use leat_values::expr::SuppressedFailures;
 
-use super::failures::PlaceholderBuilder;
+use super::failures::{Placeholder, PlaceholderBuilder};
 use crate::eval::{ChunkResults, Projection, prepared_bytes};
 use crate::operator::{Context, Operator, Setup, Step, StepResult};
 use crate::side_outputs::Cause;
@@ -25,6 +25,7 @@ struct CalcOperator {
     /// If a rejected upsert deletes its key: the input columns that mark a deletion.
     deletion_columns: Vec<usize>,
     placeholders: Option<PlaceholderBuilder>,
+    input_placeholder: Option<Placeholder>,
     stops_at_rejection: bool,
     /// The next input row. A projection can make rows much larger, so it yields too.
     next_row: usize,
@@ -42,6 +43,7 @@ pub(super) fn build(calc: &Calc, setup: &Setup) -> Box<dyn Operator> {
         failures: SuppressedFailures::default(),
         deletion_columns: if setup.reconciles_tables { setup.deletion_columns.clone() } else { Vec::new() },
         placeholders: setup.failures.placeholder.as_ref().map(|it| it.builder(calc)),
+        input_placeholder: setup.failures.input_placeholder.clone(),
         stops_at_rejection: setup.stops_at_rejection,
         next_row: 0,
         call_rows_max: usize::MAX,
@@ -51,6 +53,20 @@ pub(super) fn build(calc: &Calc, setup: &Setup) -> Box<dyn Operator> {
 }
 
 impl CalcOperator {
+    #[inline]
+    fn is_placeholder(&self, row: Row<'_>) -> bool {
+        self.input_placeholder.as_ref().is_some_and(|it| it.matches(row))
+    }
+
+    #[cold]
+    fn emit_placeholder(&mut self, row: Row<'_>, meta: &Meta, out: &mut Batch) -> Result<(), CorruptState> {
+        if self.placeholders.as_mut().is_some_and(|it| it.push_fields(row, out)) {
+            out.finish_row(*meta)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Passes a rejected upsert on as a deletion, so that the previous row of its key does not stay.
     #[cold]
     fn emit_deletion(&mut self, row: Row<'_>, meta: &Meta, out: &mut Batch) -> Result<(), CorruptState> {
@@ -99,7 +115,10 @@ impl Operator for CalcOperator {
                 return Ok(Step::Yield);
             }
             if index == CHUNK_ROWS {
-                let chunk = rows.chunk(self.next_row);
+                let chunk = rows.chunk(self.next_row).filter(|chunk| {
+                    self.input_placeholder.is_none()
+                        || !indexes(chunk.all()).any(|it| self.is_placeholder(chunk.row(it)))
+                });
                 results = chunk.map_or(ChunkResults::NONE, |chunk| self.projection.evaluate(chunk));
                 if let Some(chunk) = chunk
                     && self.projection.gather(chunk, &results, cx.out)
@@ -112,6 +131,11 @@ impl Operator for CalcOperator {
                 index = 0;
             }
             self.next_row += 1;
+            if self.is_placeholder(row) {
+                self.emit_placeholder(row, meta, cx.out)?;
+                index += 1;
+                continue;
+            }
             let added = meta.weight.max(0).unsigned_abs();
             match self.projection.apply_with(&results, index, row, &self.failures, cx.out) {
                 Ok(true) => cx.out.finish_row(*meta)?,
@@ -124,9 +148,7 @@ impl Operator for CalcOperator {
                         break;
                     }
                     self.emit_deletion(row, meta, cx.out)?;
-                    if self.placeholders.as_mut().is_some_and(|it| it.push_fields(row, cx.out)) {
-                        cx.out.finish_row(*meta)?;
-                    }
+                    self.emit_placeholder(row, meta, cx.out)?;
                 }
             }
             index += 1;

@@ -19,6 +19,8 @@ pub(crate) struct FailureHandling {
     readers: Vec<Reader>,
     /// For a `calc` node, in its output; for any other, in its input.
     pub(crate) placeholder: Option<Placeholder>,
+    /// For a `calc` node, in its input. It turns these into its own.
+    pub(crate) input_placeholder: Option<Placeholder>,
     /// The condition of an inner join, on both that and its only consumer. The join passes on a pair for which it fails, and
     /// the consumer, which knows the key of the result, tests it again.
     pub(crate) deferred_condition: Option<Expr>,
@@ -77,22 +79,26 @@ impl FailureHandling {
         }
         while let Some((id, key)) = pending.pop() {
             let node = &graph.nodes[id];
-            let input_key = match &node.kind {
-                _ if graph.consumers(id).count() > 1 || !changing[id] => continue,
-                NodeKind::Calc(calc) => copied_columns(calc).map(|columns| key.iter().map(|&it| columns[it]).collect()),
-                NodeKind::Exchange(_) | NodeKind::Union | NodeKind::Materialize { .. } => Some(key.clone()),
-                _ => continue,
-            };
-            all[id].placeholder = Placeholder::new(&node.columns, &key);
-            if matches!(node.kind, NodeKind::Calc(_)) && all[id].placeholder.is_some() {
-                defer_condition(graph, id, &mut all);
+            let has_placeholders = matches!(
+                node.kind,
+                NodeKind::Calc(_) | NodeKind::Exchange(_) | NodeKind::Union | NodeKind::Materialize { .. }
+            );
+            if !has_placeholders || graph.consumers(id).count() > 1 || !changing[id] {
+                continue;
             }
-            // A copy of the key alone would turn a placeholder into a row.
-            let input_key = input_key.filter(|input_key: &Vec<usize>| match &node.kind {
-                NodeKind::Calc(calc) => copied_columns(calc).into_iter().flatten().any(|it| !input_key.contains(&it)),
-                _ => true,
-            });
-            pending.extend(input_key.iter().flat_map(|key| node.inputs.iter().map(|&input| (input, key.clone()))));
+            all[id].placeholder = Placeholder::new(&node.columns, &key);
+            let (NodeKind::Calc(calc), &[input]) = (&node.kind, &node.inputs[..]) else {
+                pending.extend(node.inputs.iter().map(|&input| (input, key.clone())));
+                continue;
+            };
+            let mut input_key = Vec::new();
+            key.iter().for_each(|&it| calc.projection[it].for_each_column(&mut |column| input_key.push(column)));
+            let input_placeholder = Placeholder::new(&graph.nodes[input].columns, &input_key);
+            if all[id].placeholder.is_some() {
+                defer_condition(graph, id, &mut all);
+                pending.extend(input_placeholder.is_some().then_some((input, input_key)));
+                all[id].input_placeholder = input_placeholder;
+            }
         }
         all
     }
@@ -102,7 +108,8 @@ impl FailureHandling {
 fn counts_failed_rows(graph: &Graph, id: NodeId, changing: &[bool]) -> bool {
     let node = &graph.nodes[id];
     let NodeKind::Aggregate(aggregate) = &node.kind else { return false };
-    let deletes_groups = !aggregate.keys.is_empty() && aggregate.window.is_none() && aggregate.ttl_ms.is_none();
+    let deletes_groups = !aggregate.keys.is_empty() && !aggregate.keeps_empty_groups;
+    let deletes_groups = deletes_groups && aggregate.window.is_none() && aggregate.ttl_ms.is_none();
     aggregate.phase == Phase::Partial && deletes_groups && node.inputs.iter().all(|&input| changing[input])
 }
 

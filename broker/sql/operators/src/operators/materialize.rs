@@ -2,6 +2,7 @@
 //!
 //! The rows of a key form a stack. Its top is one entry, all that a key with one row needs.
 //! A row below the top has two entries, so that it is found both by its depth and by its content.
+//! A [`Placeholder`] is the top only if the key has no other row.
 
 use leat_rows::codec::{CorruptState, Reader, put_uint};
 use leat_rows::{Batch, Meta};
@@ -110,6 +111,10 @@ impl Stacks {
                 let lower = if top.depth > 0 { self.take_lower(row, cx.state)? } else { None };
                 slot = Slot { weight: weight + lower.map_or(0, |lower| lower.weight), depth: top.depth + 1 };
                 let previous = std::mem::take(&mut self.top);
+                if self.placeholder.as_ref().is_some_and(|it| it.matches(input.row)) {
+                    self.put_lower(Slot { depth: top.depth, ..slot }, row, cx.state)?;
+                    return self.put_top(Slot { depth: slot.depth, ..top }, &previous, cx.state);
+                }
                 self.put_lower(top, &previous, cx.state)?;
                 self.top = previous;
             }
@@ -180,14 +185,22 @@ impl Stacks {
 
     /// Replaces the top by the row below it, if there is one.
     fn pop(&mut self, top: Slot, meta: &Meta, cx: &mut Context<'_>) -> Result<(), StageError> {
-        let mut below = std::mem::take(&mut self.below);
+        let (mut below, mut placeholder) = (std::mem::take(&mut self.below), None);
         below.clear();
         if top.depth > 0 {
             cx.state.scan(self.by_depth.group(&self.key), &top.depth_key(), 1, &mut below)?;
         }
-        if let Some((_, row)) = below.get(0) {
+        while let Some((depth, row)) = below.get(0)
+            && self.is_placeholder(row)?
+        {
+            placeholder.get_or_insert_with(|| row.to_vec());
+            cx.state.scan(self.by_depth.group(&self.key), &[depth, &[0]].concat(), 1, &mut below)?;
+        }
+        if let Some(row) = below.get(0).map(|(_, row)| row).or(placeholder.as_deref()) {
             let slot = self.take_lower(row, cx.state)?.ok_or(CorruptState("a row of a sink has no weight"))?;
-            self.put_top(slot, row, cx.state)?;
+            // It may have passed a placeholder.
+            let depth = if placeholder.is_some() { top.depth } else { slot.depth };
+            self.put_top(Slot { depth, ..slot }, row, cx.state)?;
             cx.out.push_encoded(row)?;
             cx.out.finish_row(Meta { weight: 1, ..*meta })?;
         } else {

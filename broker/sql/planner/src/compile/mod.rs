@@ -170,7 +170,7 @@ pub enum Action {
         /// The name of the target stream.
         into: String,
         /// For a connector's table: its written columns, with the types that their values have before they are assigned.
-        selected: Vec<(String, leat_values::value::Type)>,
+        selected: Vec<(String, leat_values::logical::LogicalType)>,
     },
     /// Write records to a topic.
     InsertValues {

@@ -12,7 +12,6 @@ use leat_sql_runtime::connectors::evolution::Evolution;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, connectors};
 use leat_values::decimal::DIGITS_MAX;
 use leat_values::logical::LogicalType;
-use leat_values::value::Type;
 use tokio::sync::mpsc;
 
 use super::conflict;
@@ -20,11 +19,22 @@ use crate::{BUFFERED_EVENTS_MAX, EventSender, Failure, Script, ScriptError, boxe
 
 type Columns = Vec<(String, LogicalType)>;
 
+/// How often a refused change is tried at once, while other statements keep changing.
+const ATTEMPTS_MAX: u32 = 10;
+
 /// Runs until the broker stops.
 pub(crate) async fn serve(pipelines: &Pipelines) {
     loop {
         let (connector, evolution) = pipelines.connectors.evolutions.next().await;
-        let (name, result) = (&connector.name, boxed(evolve(pipelines, &connector, evolution.clone())).await);
+        let (name, mut attempts) = (&connector.name, 1..ATTEMPTS_MAX);
+        let result = loop {
+            let before = pipelines.server.image();
+            let result = boxed(evolve(pipelines, &connector, evolution.clone())).await;
+            // A reader that has started meanwhile may need another sink to be widened.
+            if result.is_ok() || before.has_same_statements(&pipelines.server.image()) || attempts.next().is_none() {
+                break result;
+            }
+        };
         match &result {
             Ok(()) => tracing::info!(connector = %name, "a table has got new columns"),
             Err(reason) => tracing::debug!(connector = %name, %reason, "could not give a table new columns"),
@@ -98,7 +108,8 @@ fn check_follows_schemas(catalog: &Catalog, sink: &CatalogEntry, definition: &De
 }
 
 /// The new texts of the sinks that pipelines write from a source. A column with the name and type of a widened one is
-/// widened too, and so is one that would round a result. The added columns go to a sink whose `INSERT INTO` would no longer compile without them.
+/// widened too, and so is one that would round or no longer hold a result. The added columns go to a sink whose
+/// `INSERT INTO` would no longer compile without them.
 fn sink_statements(
     pipelines: &Pipelines,
     catalog: &Catalog,
@@ -117,20 +128,24 @@ fn sink_statements(
         let Some((entry, definition)) = entry.and_then(|it| Some((it, it.definition()?))) else { continue };
         let (before, key) = definition.physical_columns();
         let keeps_scale = definition.connector_kind().is_some_and(|it| it.evolves_target);
+        let fits = |index: usize, column: &LogicalType, new: &LogicalType| {
+            !(keeps_scale || key.contains(&index)) || new.data_type().stored() == column.data_type().stored()
+        };
         let widened = |(index, column): (usize, &(String, LogicalType))| {
             let wider = old.iter().zip(new).find(|(old, _)| *old == column).map(|(_, new)| new);
-            let is_fixed = keeps_scale || key.contains(&index);
-            let fits = |new: &LogicalType| !is_fixed || new.data_type().stored() == column.1.data_type().stored();
-            wider.filter(|it| fits(&it.1)).unwrap_or(column).clone()
+            wider.filter(|it| fits(index, &column.1, &it.1)).unwrap_or(column).clone()
         };
         let mut columns = Vec::from_iter(before.iter().enumerate().map(widened));
-        for writer in writers.iter().filter(|_| !keeps_scale).filter_map(|&it| catalog.by_number(it)) {
+        for writer in writers.iter().filter_map(|&it| catalog.by_number(it)) {
             let [old, new] = [&unchanged, &after].map(|it| selected_types(it, &writer.statement));
-            for ((name, new), _) in new.iter().zip(&old).filter(|(new, old)| places(&new.1) > places(&old.1)) {
-                let index = columns.iter().position(|it| it.0 == *name).filter(|index| !key.contains(index));
-                if let Some((_, column)) = index.map(|index| &mut columns[index]) {
-                    *column = with_places_of(column, new).unwrap_or_else(|| column.clone());
-                }
+            for ((name, new), (_, old)) in new.iter().zip(&old).filter(|(new, old)| new.1 != old.1) {
+                let Some(index) = columns.iter().position(|it| it.0 == *name) else { continue };
+                let column = &mut columns[index].1;
+                let wider = match with_places_of(column, new).filter(|_| rounds(old, new)) {
+                    None if new.is_wider_than(column) && !old.is_wider_than(column) => Some(new.clone()),
+                    with_places => with_places,
+                };
+                *column = wider.filter(|it| fits(index, column, it)).unwrap_or_else(|| column.clone());
             }
         }
         if writers.iter().any(|&it| after.by_number(it).is_some_and(|it| it.recompiled_plan().is_err())) {
@@ -145,26 +160,31 @@ fn sink_statements(
     Ok(statements)
 }
 
-pub(crate) fn places(data_type: &Type) -> u8 {
-    if let Type::Decimal(_, scale) = data_type { *scale } else { 0 }
+/// Whether a column would round the values of another type.
+pub(crate) fn rounds(column: &LogicalType, values: &LogicalType) -> bool {
+    with_places_of(column, values).is_some()
 }
 
-fn selected_types(catalog: &Catalog, insert: &Statement) -> Vec<(String, Type)> {
+fn selected_types(catalog: &Catalog, insert: &Statement) -> Columns {
     match recompile(&insert.text, &insert.settings, &catalog.definitions) {
         Ok(Action::Insert { selected, .. }) => selected,
         _ => Vec::new(),
     }
 }
 
-/// The columns of a sink that round what an `INSERT INTO` selects.
-fn rounded_columns(catalog: &Catalog, sink: &str, selected: &[(String, Type)]) -> Columns {
-    let mut columns = catalog.definitions.get(sink).map(|it| it.physical_columns().0).unwrap_or_default();
-    columns.retain(|(name, column)| selected.iter().any(|it| it.0 == *name && with_places_of(column, &it.1).is_some()));
+fn columns_of(catalog: &Catalog, table: &str) -> Columns {
+    catalog.definitions.get(table).map(|it| it.physical_columns().0).unwrap_or_default()
+}
+
+/// The columns of a table that would round the values with their names.
+fn rounded_columns(catalog: &Catalog, table: &str, selected: &[(String, LogicalType)]) -> Columns {
+    let mut columns = columns_of(catalog, table);
+    columns.retain(|(name, column)| selected.iter().any(|it| it.0 == *name && rounds(column, &it.1)));
     columns
 }
 
 /// The target may have gained places while no pipeline wrote its sink.
-pub(crate) fn rounding_notices(catalog: &Catalog, sink: &str, selected: &[(String, Type)]) -> Vec<Notice> {
+pub(crate) fn rounding_notices(catalog: &Catalog, sink: &str, selected: &[(String, LogicalType)]) -> Vec<Notice> {
     let notice = |(name, column): (String, LogicalType)| {
         let remedy = format!("If its target has more places, run CREATE OR REPLACE TABLE {sink} first");
         Notice::new(Code::ExistingData, format!("The values of {name} are rounded to {column}. {remedy}."))
@@ -173,13 +193,25 @@ pub(crate) fn rounding_notices(catalog: &Catalog, sink: &str, selected: &[(Strin
 }
 
 /// Fails if a change would make an `INSERT INTO` round the values that it has written to a sink as they were.
-pub(crate) fn check_keeps_places(before: &Catalog, after: &Catalog, reader: &CatalogEntry) -> Result<(), Failure> {
+pub(crate) fn check_keeps_places(
+    [before, after]: [&Catalog; 2],
+    source: &str,
+    reader: &CatalogEntry,
+) -> Result<(), Failure> {
     let sink = reader.plan.as_ref().filter(|_| reader.definition().is_none()).map(|it| &it.output().name);
     let Some((sink, kind)) = sink.and_then(|it| Some((it, after.definitions.get(it)?.connector_kind()?))) else {
         return Ok(());
     };
-    let [old, new] = [before, after].map(|it| rounded_columns(it, sink, &selected_types(it, &reader.statement)));
-    let Some((name, column)) = new.iter().find(|new| old.iter().all(|old| old.0 != new.0)) else { return Ok(()) };
+    let [old, new] = [before, after].map(|it| selected_types(it, &reader.statement));
+    let mut rounded = rounded_columns(after, sink, &new);
+    // A `SELECT *` does not compile while only its sink has an added column.
+    if old.is_empty() {
+        let gaining = rounded_columns(before, source, &columns_of(after, source));
+        rounded.retain(|column| gaining.iter().any(|it| it.0 == column.0));
+    }
+    let already_rounded = rounded_columns(before, sink, &old);
+    rounded.retain(|column| already_rounded.iter().all(|it| it.0 != column.0));
+    let Some((name, column)) = rounded.first() else { return Ok(()) };
     let reader = &reader.statement.name;
     let remedy = match kind.evolves_target {
         true => format!("TERMINATE {reader}, and then write another table or CAST the value"),
@@ -188,11 +220,19 @@ pub(crate) fn check_keeps_places(before: &Catalog, after: &Catalog, reader: &Cat
     Err(conflict(format!("{reader} would round {name} to {column}: {remedy}")))
 }
 
-/// The type that holds a column's values and a decimal's, if the column would round that.
-fn with_places_of(column: &LogicalType, decimal: &Type) -> Option<LogicalType> {
-    let &Type::Decimal(precision, scale) = decimal else { return None };
-    let (digits, _) = column.digits_and_places().filter(|(_, places)| *places < scale)?;
-    Some(LogicalType::Decimal(DIGITS_MAX.min(precision.max(digits + scale)), scale))
+/// The type that holds a column's values and those of another type, if the column would round these.
+fn with_places_of(column: &LogicalType, values: &LogicalType) -> Option<LogicalType> {
+    match (column, values) {
+        (LogicalType::Array(column), LogicalType::Array(values)) => {
+            Some(LogicalType::Array(Box::new(with_places_of(column, values)?)))
+        }
+        (LogicalType::Float, LogicalType::Double) => Some(LogicalType::Double),
+        (_, &LogicalType::Decimal(precision, scale)) => {
+            let (digits, _) = column.digits_and_places().filter(|(_, places)| *places < scale)?;
+            Some(LogicalType::Decimal(DIGITS_MAX.min(precision.max(digits + scale)), scale))
+        }
+        _ => None,
+    }
 }
 
 async fn replace(pipelines: &Pipelines, connector: &Connector, old: &Statement, text: &str) -> Result<(), Failure> {

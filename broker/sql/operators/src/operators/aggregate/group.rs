@@ -81,6 +81,7 @@ impl Group {
         }
         // Release 0.4.0 did not count the rows that failed under it.
         self.failed_rows = self.failed_rows.saturating_add(added).saturating_sub(retracted);
+        (self.time, self.arrival) = (self.time.max(partial.time), self.arrival.max(partial.arrival));
         Ok(())
     }
 

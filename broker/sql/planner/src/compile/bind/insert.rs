@@ -75,10 +75,11 @@ pub(in crate::compile) fn insert(
     if rounds_times(target, session) {
         round_times(&mut selection, target, columns)?;
     }
-    let types = Vec::from_iter(selection.fields.selected().into_iter().map(|field| field.data_type));
+    let lineage = binder.lineage(selection.relation.node);
+    let types = Vec::from_iter(selection.fields.selected().iter().map(|field| lineage.type_of(field)));
     match_columns(&mut selection, target, columns, query, session, context)?;
     let written = target.connector.as_ref().and_then(|_| crate::compile::insert::resolve_columns(columns, target).ok());
-    let named = |(column, data_type): (Option<usize>, Type)| Some((target.columns[column?].name.clone(), data_type));
+    let named = |(column, data_type): (Option<usize>, _)| Some((target.columns[column?].name.clone(), data_type));
     let selected = written.into_iter().flatten().zip(types).filter_map(named).collect();
     binder.filter(&mut selection.relation, target.field_checks(&selection.fields.key, &selection.fields.value))?;
     if accepts_changes && !binder.is_flat {
