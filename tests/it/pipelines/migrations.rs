@@ -284,6 +284,26 @@ async fn a_migration_ends_although_its_topics_cannot_be_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_savepoint_that_waits_for_a_migration_has_the_state_of_the_successor() {
+    if skip_unless_leat("a_savepoint_that_waits_for_a_migration_has_the_state_of_the_successor") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let query =
+        |partitions| format!("WITH (partitions={partitions}) AS SELECT k, COUNT(*) AS n FROM events GROUP BY k");
+    fixture.execute(&format!("{EVENTS} CREATE TABLE counts {}; {}", query(1), insert_each_key(1_000))).await;
+    let (mut session, rescale) = (fixture.sql.clone(), format!("CREATE OR REPLACE TABLE counts {};", query(3)));
+    let migration = tokio::spawn(async move { session.execute(&rescale).await });
+    while !migration.is_finished() && fixture.rows("SHOW SAVEPOINTS;").await.is_empty() {}
+    fixture.execute("SAVEPOINT counts 's';").await;
+    migration.await.expect("no panic").expect("a migration");
+    let restore = format!("CREATE TABLE copy {} START FROM SAVEPOINT 's';", query(3));
+    fixture.execute(&format!("{restore} {}", insert_each_key(2_000))).await;
+    expect_rows(&fixture.sql, "SELECT n FROM copy;", json!(vec![[2]; KEYS])).await;
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pipeline_stops_if_its_savepoint_has_lost_records() {
     if skip_unless_leat("a_pipeline_stops_if_its_savepoint_has_lost_records") {
         return;

@@ -253,6 +253,12 @@ pub(super) async fn catch_up(
             let name = &reader.statement.name;
             match follow(pipelines, &source.statement, reader, gains_columns).await {
                 Ok(readers) => readers.replace_with(pipelines, Vec::new(), Vec::new(), out).await?,
+                // An `INSERT INTO` has no `OR REPLACE`.
+                Err(reason) if reader.definition().is_none() => {
+                    let remedy = "TERMINATE it, and repeat its statement";
+                    let message = format!("{name} writes its old columns: {reason}. {remedy}.");
+                    out.send_notices(vec![Notice::warning(Code::ExistingData, message)]).await?;
+                }
                 Err(reason) => out.send_notices(vec![keeps_old_columns(name, &reason)]).await?,
             }
         }
