@@ -348,12 +348,35 @@ pub(super) async fn terminate(
             out.send(Event::Done(format!("View {name} has no pipeline."))).await?;
             continue;
         }
-        let stays_defined = replace_by_successor(pipelines, catalog, entry, out).await?;
+        let stays_defined = boxed(terminate_pipeline(pipelines, catalog, entry, out)).await?;
         let message =
             if stays_defined { format!("Pipeline {name} is terminated.") } else { format!("{name} is dropped.") };
         out.send(Event::Done(message)).await?;
     }
     Ok(())
+}
+
+/// Like [`replace_by_successor`], also if a broker migrates an `INSERT INTO` meanwhile, as it does when a source gets wider types.
+async fn terminate_pipeline(
+    pipelines: &Pipelines,
+    catalog: &Catalog,
+    entry: &CatalogEntry,
+    out: &EventSender,
+) -> Result<bool, ScriptError> {
+    let mut entry = entry.clone();
+    loop {
+        let result = replace_by_successor(pipelines, catalog, &entry, out).await;
+        let current = pipelines.catalog(&pipelines.server.image());
+        let is_migrated = |it: &&CatalogEntry| {
+            it.definition().is_none()
+                && it.statement.name == entry.statement.name
+                && it.statement.lineage.contains(&entry.statement.number)
+        };
+        match current.pipelines().find(is_migrated) {
+            Some(migrated) if result.is_err() => entry = migrated.clone(),
+            _ => return result,
+        }
+    }
 }
 
 /// Replaces a pipeline or view by what remains of it. Returns whether its name stays defined.

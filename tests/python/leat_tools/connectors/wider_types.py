@@ -282,3 +282,21 @@ def test_a_renamed_or_computed_integer_gets_wider_in_its_sink(rig: Rig) -> None:
     db.execute("ALTER TABLE o ALTER k TYPE bigint, ALTER copied TYPE bigint, ALTER doubled TYPE bigint")
     db.execute(f"ALTER TABLE t ALTER id TYPE bigint, ALTER n TYPE bigint; INSERT INTO t VALUES ({2**40}, {2**40})")
     db.wait_rows("TABLE o ORDER BY 1", [(1, 1, 2), (2**40, 2**40, 2**41)])
+
+
+def test_terminate_can_meet_a_migration(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n numeric(5, 1)", "VALUES (1, 1)")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, n numeric)")
+    leat.sql(sink("o", "o"))
+    for scale in range(2, 14):
+        leat.sql("INSERT INTO o SELECT id, SUM(n) FROM t GROUP BY id")
+        db.execute(f"ALTER TABLE t ALTER n TYPE numeric({4 + scale}, {scale}); UPDATE t SET n = n + 1")
+        deadline = time.monotonic() + 3
+        while not leat.sql("SHOW SAVEPOINTS") and time.monotonic() < deadline:
+            pass
+        time.sleep(0.005 * (scale - 2))
+        leat.sql("TERMINATE INSERT_o_1")
+        wait_until("the source has followed", lambda scale=scale: f"DECIMAL({4 + scale}, {scale})" in str(leat.sql("DESCRIBE t")))
+        leat.wait_rows("SHOW SAVEPOINTS", [])
