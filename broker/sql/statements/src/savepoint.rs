@@ -193,7 +193,11 @@ async fn send_barriers(pipelines: &Pipelines, name: &str, inputs: &BarrierInputs
     let server = &pipelines.server;
     let pending = savepoints_named(&server.image(), name);
     let current_savepoints = |image: &Image| -> Option<Vec<Arc<Savepoint>>> {
-        pending.iter().map(|savepoint| image.savepoint_by_number(savepoint.number).cloned()).collect()
+        // A terminated pipeline saves no further part.
+        let can_complete = |it: &&Arc<Savepoint>| {
+            it.is_complete() || image.statement(&it.pipeline.name).is_some_and(|now| now.number == it.pipeline.number)
+        };
+        pending.iter().map(|it| image.savepoint_by_number(it.number).filter(can_complete).cloned()).collect()
     };
     let mut partition_counts = BTreeMap::<Uuid, u32>::new();
     for (_, group) in inputs {
@@ -217,7 +221,7 @@ async fn send_barriers(pipelines: &Pipelines, name: &str, inputs: &BarrierInputs
     let has_unsaved_stream = |savepoint: &Savepoint| {
         inputs.iter().any(|(part, _)| streams.contains(&part.0) && !savepoint.parts.contains_key(part))
     };
-    let dropped_error = || Failure::new(ErrorKind::Conflict, "it was dropped in the meantime");
+    let dropped_error = || Failure::new(ErrorKind::Conflict, "it was dropped in the meantime, or its pipeline was");
     let (mut deadline, mut saved) = (Instant::now() + SAVEPOINT_TIMEOUT, 0);
     let mut reason = format!(
         "the pipeline did not reach it within {} s: it is behind, stopped, or waits for an open transaction; \

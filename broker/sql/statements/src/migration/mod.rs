@@ -158,7 +158,8 @@ async fn replace(
     }
     // The brokers count a long restore as a stall, until their next check.
     let (catalog, deadline) = (pipelines.catalog(&server.image()), Instant::now() + START_TIMEOUT);
-    while Instant::now() < deadline && require_progress(pipelines, &catalog, name).await.is_err() {
+    let can_start = || Instant::now() < deadline && server.image().statement(name).is_some();
+    while can_start() && require_progress(pipelines, &catalog, name).await.is_err() {
         tokio::time::sleep(START_POLL_INTERVAL).await;
     }
     let took_ms = started_at.elapsed().as_millis();
