@@ -1,6 +1,7 @@
 """Pipelines with state follow each kind of wider type, if necessary by computing their rows again."""
 
 import time
+from functools import partial
 
 from ..ports import free_port
 from ..wait import wait_until
@@ -290,6 +291,10 @@ def test_terminate_can_meet_a_migration(rig: Rig) -> None:
     source.read("t")
     db.execute("CREATE TABLE o (id int PRIMARY KEY, n numeric)")
     leat.sql(sink("o", "o"))
+
+    def has_type(name: str) -> bool:
+        return name in str(leat.sql("DESCRIBE t"))
+
     for scale in range(2, 14):
         leat.sql("INSERT INTO o SELECT id, SUM(n) FROM t GROUP BY id")
         db.execute(f"ALTER TABLE t ALTER n TYPE numeric({4 + scale}, {scale}); UPDATE t SET n = n + 1")
@@ -298,5 +303,5 @@ def test_terminate_can_meet_a_migration(rig: Rig) -> None:
             pass
         time.sleep(0.005 * (scale - 2))
         leat.sql("TERMINATE INSERT_o_1")
-        wait_until("the source has followed", lambda scale=scale: f"DECIMAL({4 + scale}, {scale})" in str(leat.sql("DESCRIBE t")))
+        wait_until("the source has followed", partial(has_type, f"DECIMAL({4 + scale}, {scale})"))
         leat.wait_rows("SHOW SAVEPOINTS", [])
