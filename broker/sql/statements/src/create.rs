@@ -14,6 +14,7 @@ use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, boundary};
 
 use super::cleanup::{self, Findings};
+use super::connectors::planned_tables::PlannedTables;
 use super::define::kind_name;
 use super::pipeline_topics::{self, TopicOptions};
 use super::restart::{self, Replaced, Rows};
@@ -62,6 +63,7 @@ pub(super) struct NewPipeline {
     join_record: Option<StatementStored>,
     /// The pipelines that it reads, each with its place in the order of compilation, which only a new start changes.
     upstream: Vec<(String, u64)>,
+    tables: PlannedTables,
     notices: Vec<Notice>,
 }
 
@@ -87,6 +89,7 @@ impl NewPipeline {
             .sources()
             .filter_map(|it| catalog.pipeline(&it.name).ok().filter(|entry| entry.statement.name == it.name));
         Ok(NewPipeline {
+            tables: PlannedTables::of(&server.image(), catalog, &create_as.plan),
             upstream: upstream.map(|it| (it.statement.name.clone(), it.statement.compile_order)).collect(),
             record: StatementStored { replaces: create_as.replaces, ..record },
             join_record,
@@ -178,6 +181,7 @@ impl NewPipeline {
         transaction: &mut Transaction<'_>,
         cleanup: Option<OutputCleanup>,
     ) -> Result<(), Failure> {
+        self.tables.check(transaction.image())?;
         let is_gone = |(name, order): &&(String, u64)| {
             transaction.image().statement(name).is_none_or(|it| it.compile_order != *order)
         };
@@ -369,12 +373,11 @@ pub(super) async fn insert(
         savepoint.zip(image.topic(&output)).is_some_and(|(it, topic)| rollback::is_possible(&image, it, topic));
     let cleanup = rolls_back.then(|| OutputCleanup { coordinator: server.node_id, rolls_back, ..Default::default() });
     let running = pipelines.migrations.read().await;
-    pipeline_topics::create_and_store(
-        pipelines,
-        out.caller(),
-        (&StatementStored { cleanup, ..record }, &plan),
-        options,
-    )
+    let (record, tables) = (StatementStored { cleanup, ..record }, PlannedTables::of(&image, catalog, &plan));
+    topics::transact(server, out.caller(), |transaction| {
+        tables.check(transaction.image())?;
+        pipeline_topics::add(pipelines, transaction, &[(&record, &plan)], options)
+    })
     .await?;
     let findings = cleanup::finish_or_defer(pipelines, &name, &output, &mut notices).await;
     drop(running);

@@ -170,7 +170,8 @@ pub(super) async fn check_definition(
         Some(old) if gains_columns || !catalog.dependents(old).is_empty() => {
             Ok((StatementStored { keeps_state: true, ..record }, Readers::check(pipelines, old, stored).await?))
         }
-        _ => Ok((record, Readers::default())),
+        Some(old) => Ok((record, Readers::none(&image, old))),
+        None => Ok((record, Readers::default())),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Takes the statements of a script from their syntax to their results. [`Executor::run`] has the steps.
 //!
 //! A statement is compiled again only when a step has changed what it is compiled from: its sources
-//! have been stored, or its schemas have got ids.
+//! have been stored, or its schemas have got ids. It starts anew if a connector's table changes meanwhile.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,6 +16,7 @@ use leat_planner::sql::{self, CreateAs, Identifier, ObjectKind, Show, Statement,
 use leat_sql_runtime::{Catalog, Pipelines};
 
 use super::action::execute;
+use super::connectors::planned_tables::PlannedTables;
 use super::prepare::{PreparedStatement, prepare};
 use super::rename::Renaming;
 use super::stored::StoredStatement;
@@ -25,6 +26,9 @@ use super::{
     dialects, infer, ownership, read_only, reader_schemas, readers, rules, running_queries, schemas, script_memory,
     settings, shadowing, topics, views, warnings,
 };
+
+/// How often a statement is compiled again because a connector's table has changed before its commit.
+const RETRIES_MAX: u32 = 5;
 
 /// `plan` is that of the first statement, if it is already compiled.
 pub(super) async fn execute_statements(
@@ -54,7 +58,15 @@ pub(super) async fn execute_statements(
             StatementKind::CreateAs(create) if create.sink_settings.is_some() => {
                 boxed(executor.create_sink(statement, create)).await?;
             }
-            _ => executor.run(statement, plan.take(), refusals.get(&index)).await?,
+            _ => {
+                let mut retries = 0..RETRIES_MAX;
+                loop {
+                    let result = executor.run(statement, plan.take(), refusals.get(&index)).await;
+                    if !PlannedTables::has_refused(&result) || retries.next().is_none() {
+                        break result?;
+                    }
+                }
+            }
         }
         plan = None;
     }

@@ -42,16 +42,17 @@ pub(super) struct Readers {
 #[derive(Default)]
 struct PlannedWith {
     statements: BTreeMap<String, Arc<Statement>>,
-    /// The topics that get new columns, and the names of all their readers. Another reader would keep the old columns.
+    /// The topics that get new columns, and all their readers. Another reader would keep the old columns.
     topics: Vec<Uuid>,
-    readers: BTreeSet<String>,
+    readers: BTreeSet<(String, u64)>,
 }
 
-/// The pipelines and connectors that read or write the records of one of these topics.
-fn readers_of<'a>(image: &'a Image, topics: &[Uuid]) -> impl Iterator<Item = &'a String> {
+/// The pipelines and connectors that use one of these topics. Pipelines have their numbers, since a name can be used again.
+fn readers_of(image: &Image, topics: &[Uuid]) -> BTreeSet<(String, u64)> {
     let reads = |it: &&Arc<Statement>| it.topics.iter().flat_map(|it| it.inputs()).any(|it| topics.contains(&it));
-    let connectors = image.live_connectors().filter(|it| topics.contains(&it.topic_id())).map(|it| &it.name);
-    image.statements().filter(reads).map(|it| &it.name).chain(connectors)
+    let connectors =
+        image.live_connectors().filter(|it| topics.contains(&it.topic_id())).map(|it| (it.name.clone(), 0));
+    image.statements().filter(reads).map(|it| (it.name.clone(), it.number)).chain(connectors).collect()
 }
 
 impl PlannedWith {
@@ -67,7 +68,7 @@ impl PlannedWith {
         let topics = Vec::from_iter(outputs.chain([connector.topic_id()]));
         PlannedWith {
             statements: statements.map(|it| (it.name.clone(), it.clone())).collect(),
-            readers: readers_of(image, &topics).cloned().collect(),
+            readers: readers_of(image, &topics),
             topics,
         }
     }
@@ -76,18 +77,18 @@ impl PlannedWith {
         let is_same = |old: &Statement| {
             image.statement(&old.name).is_some_and(|it| (&it.text, &it.plan) == (&old.text, &old.plan))
         };
-        let changed = self.statements.values().find(|old| !is_same(old)).map(|old| &old.name);
-        changed
-            .or_else(|| readers_of(image, &self.topics).find(|it| !self.readers.contains(*it)))
-            .map_or(Ok(()), |name| {
-                Err(Failure::new(ErrorKind::Retriable, format!("{name} was changed meanwhile: try again")))
-            })
+        let (changed, readers) = (self.statements.values().find(|old| !is_same(old)), readers_of(image, &self.topics));
+        let added = readers.difference(&self.readers).next().map(|(name, _)| name);
+        changed.map(|old| &old.name).or(added).map_or(Ok(()), |name| {
+            Err(Failure::new(ErrorKind::Retriable, format!("{name} was changed meanwhile: try again")))
+        })
     }
 
     /// After a change of its own.
     fn update(&mut self, image: &Image, name: &str) {
         if let Some((old, new)) = self.statements.get_mut(name).zip(image.statement(name)) {
             *old = new.clone();
+            self.readers.insert((new.name.clone(), new.number));
         }
     }
 }
@@ -117,6 +118,11 @@ impl ReaderMigration {
 }
 
 impl Readers {
+    /// For a statement that has no reader in `image`, but may get one before it is replaced.
+    pub(super) fn none(image: &Image, old: &Statement) -> Readers {
+        Readers { planned_with: PlannedWith::new(image, old, &[]), ..Readers::default() }
+    }
+
     /// Checks that all readers can follow the replacement of `old`, and registers their new schemas.
     pub(super) async fn check(
         pipelines: &Pipelines,

@@ -219,7 +219,8 @@ def test_a_pipeline_that_starts_during_the_change_rounds_nothing(rig: Rig) -> No
     unwarned = []
     for name in names:
         rig.leat.sql(f"INSERT INTO {name} SELECT u, MAX(n) FROM t GROUP BY u")
-        if not any(text in str(rig.leat.notices) for text in ("are rounded", "old columns")):
+        assert "old columns" not in str(rig.leat.notices)
+        if "are rounded" not in str(rig.leat.notices):
             unwarned.append(name)
     for name in unwarned:
         db.wait_rows(f"TABLE {name} ORDER BY 1", db.execute("SELECT u, MAX(n) FROM t GROUP BY u ORDER BY 1"))
@@ -305,3 +306,22 @@ def test_terminate_can_meet_a_migration(rig: Rig) -> None:
         leat.sql("TERMINATE INSERT_o_1")
         wait_until("the source has followed", partial(has_type, f"DECIMAL({4 + scale}, {scale})"))
         leat.wait_rows("SHOW SAVEPOINTS", [])
+
+
+def test_a_pipeline_that_starts_during_the_change_gets_the_new_columns(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n numeric(3, 1)", "VALUES (0, 1)")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, n numeric)")
+    leat.sql(sink("o", "o"))
+    for digits in range(3, 17):
+        db.execute(f"ALTER TABLE t ALTER n TYPE numeric({digits + 1}, 1); INSERT INTO t VALUES ({digits}, {10 ** (digits - 1)})")
+        # One of these meets the source's own replacement.
+        while True:
+            leat.sql("INSERT INTO o SELECT id, SUM(n) FROM t GROUP BY id")
+            assert "old columns" not in str(leat.notices)
+            if f"DECIMAL({digits + 1}, 1)" in str(leat.sql("DESCRIBE t")):
+                break
+            leat.sql("TERMINATE INSERT_o_1")
+        db.wait_rows("TABLE o ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
+        leat.sql("TERMINATE INSERT_o_1")
