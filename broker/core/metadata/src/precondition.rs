@@ -1,10 +1,11 @@
 //! Preconditions of the records that the cluster proposes by itself. Operators' changes are planned
 //! on any broker, so one can commit between such a record's plan and its entry. The operator's
-//! change then wins: the record is rejected.
+//! change then wins: the record is rejected. Likewise, of two statements that are compiled without
+//! each other on different brokers, the later one is rejected.
 
 use super::apply::{RecordError, topic_id};
 use super::image::Image;
-use super::record::{Kind, Precondition, Record};
+use super::record::{Kind, Precondition, Record, StatementVersion, StatementVersions};
 
 /// The rejection of a record whose precondition does not hold.
 pub const OUTDATED_PLAN: RecordError = RecordError::Invalid("the cluster has changed since it was planned");
@@ -17,10 +18,36 @@ impl Image {
         Record { precondition, ..Record::from(kind) }
     }
 
+    /// The current generations of some statements. With `excludes_new`, any new statement counts as a change of them.
+    pub fn statement_versions<'a>(
+        &self,
+        names: impl IntoIterator<Item = &'a str>,
+        excludes_new: bool,
+    ) -> StatementVersions {
+        let version = |name: &str| {
+            let (number, created_ms) = self.statement(name).map_or((0, 0), |it| (it.number, it.created_ms));
+            StatementVersion { name: name.to_owned(), number, created_ms }
+        };
+        let next_number = excludes_new.then_some(self.next_statement_number);
+        StatementVersions { versions: names.into_iter().map(version).collect(), next_number }
+    }
+
+    /// A [conditional](Image::conditional) record that is also rejected if these statements have changed.
+    pub fn conditional_on(&self, kind: Kind, statements: StatementVersions) -> Record {
+        let precondition = Precondition { statements: Some(statements), ..self.precondition_of(&kind) };
+        Record { precondition: Some(Box::new(precondition)), ..Record::from(kind) }
+    }
+
     pub(super) fn check_precondition(&self, record: &Record) -> Result<(), RecordError> {
-        match (&record.kind, &record.precondition) {
-            (Some(kind), Some(expected)) if self.precondition_of(kind) != **expected => Err(OUTDATED_PLAN),
-            _ => Ok(()),
+        let (Some(kind), Some(expected)) = (&record.kind, &record.precondition) else { return Ok(()) };
+        let statements = expected
+            .statements
+            .as_ref()
+            .map(|it| self.statement_versions(it.versions.iter().map(|it| it.name.as_str()), it.next_number.is_some()));
+        if (Precondition { statements, ..self.precondition_of(kind) }) == **expected {
+            Ok(())
+        } else {
+            Err(OUTDATED_PLAN)
         }
     }
 

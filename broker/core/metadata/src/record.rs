@@ -121,6 +121,30 @@ pub struct Precondition {
     /// For the drop of a statement, from feature level 6: the number that the next one gets.
     #[prost(uint64, tag = "6")]
     pub next_statement_number: u64,
+    /// From feature level 6: the statements that it was compiled with.
+    #[prost(message, optional, tag = "7")]
+    pub statements: Option<StatementVersions>,
+}
+
+/// Statements that must not have changed.
+#[derive(Clone, PartialEq, Message)]
+pub struct StatementVersions {
+    #[prost(message, repeated, tag = "1")]
+    pub versions: Vec<StatementVersion>,
+    /// If no statement may be added either, the number that the next one gets.
+    #[prost(uint64, optional, tag = "2")]
+    pub next_number: Option<u64>,
+}
+
+/// Identifies a generation of a statement. Both numbers are 0 if there is none of that name.
+#[derive(Clone, PartialEq, Message)]
+pub struct StatementVersion {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    #[prost(int64, tag = "3")]
+    pub created_ms: i64,
 }
 
 /// The payload of a metadata record, by record type.

@@ -152,6 +152,27 @@ fn atomic_records_are_rejected_together_and_for_good() {
 }
 
 #[test]
+fn a_record_is_rejected_if_a_statement_that_it_was_compiled_with_has_changed() {
+    let named = |name: &str, created_ms, keeps_state| {
+        stored(StatementStored { name: name.into(), created_ms, replaces: true, keeps_state, ..Default::default() })
+    };
+    let image = applied(&[named("a", 1, false), named("b", 1, false)]);
+    for (concurrent, excludes_new, is_rejected) in [
+        (named("a", 2, true), false, true),
+        (named("a", 2, false), false, true),
+        (named("b", 2, true), true, false),
+        (named("c", 2, false), false, false),
+        (named("c", 2, false), true, true),
+    ] {
+        let kind = named("reader", 3, false).kind.expect("a kind");
+        let (record, mut image) =
+            (image.conditional_on(kind, image.statement_versions(["a"], excludes_new)), image.clone());
+        image.apply(&concurrent).expect("a statement");
+        assert_eq!(image.apply(&record).err(), is_rejected.then_some(OUTDATED_PLAN));
+    }
+}
+
+#[test]
 fn a_cleanup_outlasts_a_snapshot_and_the_replaced_pipeline_has_ended() {
     let cleanup = Some(OutputCleanup { coordinator: 2, replaced: 1, writers: vec![1], ..Default::default() });
     let named =

@@ -14,7 +14,7 @@ use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, boundary};
 
 use super::cleanup::{self, Findings};
-use super::connectors::planned_tables::PlannedTables;
+use super::connectors::planned_with::PlannedWith;
 use super::define::kind_name;
 use super::pipeline_topics::{self, TopicOptions};
 use super::restart::{self, Replaced, Rows};
@@ -63,7 +63,7 @@ pub(super) struct NewPipeline {
     join_record: Option<StatementStored>,
     /// The pipelines that it reads, each with its place in the order of compilation, which only a new start changes.
     upstream: Vec<(String, u64)>,
-    tables: PlannedTables,
+    tables: PlannedWith,
     notices: Vec<Notice>,
 }
 
@@ -89,7 +89,7 @@ impl NewPipeline {
             .sources()
             .filter_map(|it| catalog.pipeline(&it.name).ok().filter(|entry| entry.statement.name == it.name));
         Ok(NewPipeline {
-            tables: PlannedTables::of(&server.image(), catalog, &create_as.plan),
+            tables: PlannedWith::of_pipeline(&server.image(), catalog, &create_as.plan),
             upstream: upstream.map(|it| (it.statement.name.clone(), it.statement.compile_order)).collect(),
             record: StatementStored { replaces: create_as.replaces, ..record },
             join_record,
@@ -181,7 +181,7 @@ impl NewPipeline {
         transaction: &mut Transaction<'_>,
         cleanup: Option<OutputCleanup>,
     ) -> Result<(), Failure> {
-        self.tables.check(transaction.image())?;
+        self.tables.require(transaction)?;
         let is_gone = |(name, order): &&(String, u64)| {
             transaction.image().statement(name).is_none_or(|it| it.compile_order != *order)
         };
@@ -362,7 +362,7 @@ pub(super) async fn insert(
     let name = names.find(|name| server.image().statement(name).is_none()).unwrap_or_default();
     let (record, mut notices) = check(server, catalog, stored, &name, &mut plan, &output).await?;
     if record.savepoint == 0 {
-        notices.extend(boxed(crate::connectors::writers::warnings(pipelines, &output)).await?);
+        notices.extend(boxed(crate::connectors::writers::warnings(pipelines, &plan)).await?);
     }
     out.send_notices(notices).await?;
     let retention_ms = inherited_retention_ms(server, &source);
@@ -373,9 +373,9 @@ pub(super) async fn insert(
         savepoint.zip(image.topic(&output)).is_some_and(|(it, topic)| rollback::is_possible(&image, it, topic));
     let cleanup = rolls_back.then(|| OutputCleanup { coordinator: server.node_id, rolls_back, ..Default::default() });
     let running = pipelines.migrations.read().await;
-    let (record, tables) = (StatementStored { cleanup, ..record }, PlannedTables::of(&image, catalog, &plan));
+    let (record, tables) = (StatementStored { cleanup, ..record }, PlannedWith::of_pipeline(&image, catalog, &plan));
     topics::transact(server, out.caller(), |transaction| {
-        tables.check(transaction.image())?;
+        tables.require(transaction)?;
         pipeline_topics::add(pipelines, transaction, &[(&record, &plan)], options)
     })
     .await?;

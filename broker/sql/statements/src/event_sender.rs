@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leat_admin::{Caller, Meter};
-use leat_metadata::Connector;
 use leat_metadata::quota::QuotaType;
 use leat_planner::compile::{ClientInfo, Dialect, ParameterChange};
 use leat_planner::notice::{Code, Notice};
@@ -66,8 +65,8 @@ pub(super) struct EventSender {
     pub(super) accepts_status_notices: bool,
     /// See [`Script::defers_updates`](crate::Script::defers_updates).
     pub(super) defers_updates: bool,
-    /// If the broker itself replaces a table: its connector, which must not have changed.
-    pub(super) evolved: Option<Connector>,
+    /// If the broker itself replaces a table.
+    pub(super) evolved: Option<crate::connectors::evolution::Evolved>,
     deferred: RefCell<Vec<Notice>>,
     /// The rows that were sent since the channel was last known to be empty.
     buffered_bytes: Cell<usize>,

@@ -16,7 +16,6 @@ use leat_planner::sql::{self, CreateAs, Identifier, ObjectKind, Show, Statement,
 use leat_sql_runtime::{Catalog, Pipelines};
 
 use super::action::execute;
-use super::connectors::planned_tables::PlannedTables;
 use super::prepare::{PreparedStatement, prepare};
 use super::rename::Renaming;
 use super::stored::StoredStatement;
@@ -52,20 +51,20 @@ pub(super) async fn execute_statements(
     for (index, statement) in parsed.iter().enumerate() {
         out.meter.wait_for_time().await;
         executor.check_statement_set(parsed, index, &refusals).await?;
-        match &statement.kind {
-            StatementKind::Rename { name, to } => boxed(executor.rename(name, to)).await?,
-            StatementKind::Drop { cascades: true, .. } => boxed(executor.drop_with_readers(statement)).await?,
-            StatementKind::CreateAs(create) if create.sink_settings.is_some() => {
-                boxed(executor.create_sink(statement, create)).await?;
-            }
-            _ => {
-                let mut retries = 0..RETRIES_MAX;
-                loop {
-                    let result = executor.run(statement, plan.take(), refusals.get(&index)).await;
-                    if !PlannedTables::has_refused(&result) || retries.next().is_none() {
-                        break result?;
-                    }
+        let mut retries = 0..RETRIES_MAX;
+        loop {
+            let result = match &statement.kind {
+                StatementKind::Rename { name, to } => boxed(executor.rename(name, to)).await,
+                StatementKind::Drop { cascades: true, .. } => boxed(executor.drop_with_readers(statement)).await,
+                StatementKind::CreateAs(create) if create.sink_settings.is_some() => {
+                    boxed(executor.create_sink(statement, create)).await
                 }
+                _ => executor.run(statement, plan.take(), refusals.get(&index)).await,
+            };
+            let is_outdated = matches!(&result, Err(ScriptError::Failed(it)) if it.is_outdated());
+            // A broker's own replacement may need another text by now.
+            if !is_outdated || out.evolved.is_some() || retries.next().is_none() {
+                break result?;
             }
         }
         plan = None;
@@ -328,7 +327,15 @@ impl Executor<'_> {
         }
         let has_started =
             boxed(views::materialize_for(self.pipelines, &plan.catalog, action, self.script.read_only)).await?;
-        Ok(if has_started { self.catalog() } else { plan.catalog.clone() })
+        if !has_started {
+            return Ok(plan.catalog.clone());
+        }
+        // A precondition that is taken from the new catalog must hold for the plan too.
+        let (catalog, image) = (self.catalog(), self.pipelines.server.image());
+        let tables = plan.catalog.all_including_hidden().map(|it| &it.statement);
+        let mut tables = tables.filter(|it| image.connector(&it.name).is_some());
+        let is_outdated = tables.any(|old| image.statement(&old.name).is_some_and(|it| it.text != old.text));
+        if is_outdated { Err(Failure::outdated().into()) } else { Ok(catalog) }
     }
 
     async fn choose_reader_schemas(
@@ -405,7 +412,7 @@ impl Executor<'_> {
             (StatementKind::Define(define), Action::Define { definition, already_exists: false, replaces })
                 if definition.connector.is_some() =>
             {
-                boxed(connectors::create_table(pipelines, &stored, define, definition, replaces, out))
+                boxed(connectors::create_table(pipelines, catalog, &stored, define, definition, replaces, out))
             }
             (
                 StatementKind::Drop { delete_topic: false, .. },

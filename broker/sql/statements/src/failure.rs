@@ -19,6 +19,7 @@ pub struct Failure {
     kind: ErrorKind,
     state: Option<SqlState>,
     is_stale_plan: bool,
+    is_outdated: bool,
     pub message: String,
     /// What to write instead. `text` says so too, but `message` does not.
     pub remedy: Option<Box<str>>,
@@ -37,6 +38,7 @@ impl Failure {
             kind,
             state: None,
             is_stale_plan: false,
+            is_outdated: false,
             text: message.clone(),
             message,
             remedy: None,
@@ -66,6 +68,16 @@ impl Failure {
 
     pub fn is_stale_plan(&self) -> bool {
         self.is_stale_plan
+    }
+
+    /// The failure of a statement that was compiled before another one changed.
+    pub(crate) fn outdated() -> Failure {
+        let message = "a table or pipeline that the statement depends on was changed meanwhile: try again";
+        Failure { is_outdated: true, ..Failure::new(ErrorKind::Retriable, message) }
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.is_outdated
     }
 
     pub fn with_state(self, state: SqlState) -> Failure {
@@ -127,6 +139,7 @@ impl From<sql::Error> for Failure {
             kind: ErrorKind::Invalid,
             state: error.state,
             is_stale_plan: false,
+            is_outdated: false,
             text: error.render(),
             message: error.message,
             remedy: remedy.map(String::into_boxed_str),

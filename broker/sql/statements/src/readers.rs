@@ -2,23 +2,21 @@
 //! columns by itself, so each one that compiles differently is replaced too.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_connector_api::Role;
 use leat_metadata::record::StatementStored;
-use leat_metadata::{ErrorKind, Image, Record, SQL_REVISION_LEVEL, Statement};
+use leat_metadata::{Image, Record, SQL_REVISION_LEVEL, Statement};
 use leat_plan::{ColumnOrigin, Encoding, Format, PhysicalPlan};
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX};
 use leat_planner::notice::{Code, Notice};
-use leat_protocol::Uuid;
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::connectors::evolution::switch_readers;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
 use super::connectors::evolution::{check_keeps_places, rounds};
+use super::connectors::planned_with::PlannedWith;
 use super::create::CreateAs;
 use super::migration::recomputation;
 use super::replace::{self, Continuation, conflict};
@@ -35,62 +33,6 @@ pub(super) struct Readers {
     further_records: Vec<Record>,
     migrations: Vec<ReaderMigration>,
     planned_with: PlannedWith,
-}
-
-/// The readers of a connector's table, and the tables that they read and write. A broker replaces such tables by itself, and a
-/// plan that is compiled with the old columns of one must not overwrite a plan with the new ones.
-#[derive(Default)]
-struct PlannedWith {
-    statements: BTreeMap<String, Arc<Statement>>,
-    /// The topics that get new columns, and all their readers. Another reader would keep the old columns.
-    topics: Vec<Uuid>,
-    readers: BTreeSet<(String, u64)>,
-}
-
-/// The pipelines and connectors that use one of these topics. Pipelines have their numbers, since a name can be used again.
-fn readers_of(image: &Image, topics: &[Uuid]) -> BTreeSet<(String, u64)> {
-    let reads = |it: &&Arc<Statement>| it.topics.iter().flat_map(|it| it.inputs()).any(|it| topics.contains(&it));
-    let connectors =
-        image.live_connectors().filter(|it| topics.contains(&it.topic_id())).map(|it| (it.name.clone(), 0));
-    image.statements().filter(reads).map(|it| (it.name.clone(), it.number)).chain(connectors).collect()
-}
-
-impl PlannedWith {
-    /// Nothing, unless `replaced` is a connector's table.
-    fn new(image: &Image, replaced: &Statement, followers: &[CatalogEntry]) -> PlannedWith {
-        let Some(connector) = image.connector(&replaced.name) else { return PlannedWith::default() };
-        let tables = followers.iter().flat_map(|it| &it.plan).flat_map(|plan| {
-            plan.sources().map(|it| &it.name).chain([&plan.output().topic]).filter(|it| image.connector(it).is_some())
-        });
-        let statements =
-            tables.chain(followers.iter().map(|it| &it.statement.name)).filter_map(|it| image.statement(it));
-        let outputs = followers.iter().filter_map(|it| Some(it.statement.topics.as_ref()?.output));
-        let topics = Vec::from_iter(outputs.chain([connector.topic_id()]));
-        PlannedWith {
-            statements: statements.map(|it| (it.name.clone(), it.clone())).collect(),
-            readers: readers_of(image, &topics),
-            topics,
-        }
-    }
-
-    fn check(&self, image: &Image) -> Result<(), Failure> {
-        let is_same = |old: &Statement| {
-            image.statement(&old.name).is_some_and(|it| (&it.text, &it.plan) == (&old.text, &old.plan))
-        };
-        let (changed, readers) = (self.statements.values().find(|old| !is_same(old)), readers_of(image, &self.topics));
-        let added = readers.difference(&self.readers).next().map(|(name, _)| name);
-        changed.map(|old| &old.name).or(added).map_or(Ok(()), |name| {
-            Err(Failure::new(ErrorKind::Retriable, format!("{name} was changed meanwhile: try again")))
-        })
-    }
-
-    /// After a change of its own.
-    fn update(&mut self, image: &Image, name: &str) {
-        if let Some((old, new)) = self.statements.get_mut(name).zip(image.statement(name)) {
-            *old = new.clone();
-            self.readers.insert((new.name.clone(), new.number));
-        }
-    }
 }
 
 /// A reader whose new plan needs other state.
@@ -120,7 +62,7 @@ impl ReaderMigration {
 impl Readers {
     /// For a statement that has no reader in `image`, but may get one before it is replaced.
     pub(super) fn none(image: &Image, old: &Statement) -> Readers {
-        Readers { planned_with: PlannedWith::new(image, old, &[]), ..Readers::default() }
+        Readers { planned_with: PlannedWith::of_replacement(image, old, &[]), ..Readers::default() }
     }
 
     /// Checks that all readers can follow the replacement of `old`, and registers their new schemas.
@@ -131,7 +73,7 @@ impl Readers {
     ) -> Result<Readers, Failure> {
         let image = pipelines.server.image();
         let followers = followers(pipelines, old, new).await?;
-        let planned_with = PlannedWith::new(&image, old, &followers.graphs);
+        let planned_with = PlannedWith::of_replacement(&image, old, &followers.graphs);
         Ok(Readers { planned_with, ..Readers::compile(pipelines, followers).await? })
     }
 
@@ -191,9 +133,9 @@ impl Readers {
         let statements = std::mem::take(&mut self.generations);
         let names = Vec::from_iter(statements.iter().filter(|it| it.pipeline.is_some()).map(|it| it.name.clone()));
         let records = Vec::from_iter(statements.into_iter().map(to_record).chain(further_records));
-        if !self.planned_with.topics.is_empty() {
+        if !self.planned_with.is_empty() {
             topics::transact(&pipelines.server, &Caller::internal(), |transaction| {
-                self.planned_with.check(transaction.image())?;
+                self.planned_with.require(transaction)?;
                 add_all(pipelines, transaction, records.clone())
             })
             .await?;
@@ -203,6 +145,11 @@ impl Readers {
         names.iter().for_each(|name| self.planned_with.update(&pipelines.server.image(), name));
         progress::wait_until_switched(pipelines, &names).await;
         Ok(())
+    }
+
+    /// For the next generation of a pipeline.
+    pub(super) fn planned_with(self, planned_with: PlannedWith) -> Readers {
+        Readers { planned_with, ..self }
     }
 
     pub(super) fn followed_by(mut self, further_records: Vec<Record>) -> Readers {

@@ -11,6 +11,7 @@ use leat_planner::notice::{Code, Notice};
 use leat_planner::optimize;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
+use super::connectors::planned_with::PlannedWith;
 use super::create::CreateAs;
 use super::define::kind_name;
 use super::readers::{Readers, format_mismatch};
@@ -39,7 +40,7 @@ pub(super) async fn pipeline(
     let (kind, name, plan) = (kind_name(&new.definition), &new.definition.name, &with_writers(old, new.plan.clone()));
     let (continuation, join_entry) = check_continues(catalog, old, new)?;
     old.plan.iter().try_for_each(|old| check_delays(&pipelines.server, old, plan))?;
-    let readers = boxed(Readers::check(pipelines, &old.statement, stored)).await?;
+    let mut readers = boxed(Readers::check(pipelines, &old.statement, stored)).await?;
     let (mut notices, mut records) = (Vec::new(), Vec::new());
     let added_partitions = migration::added_partitions(pipelines, stored, Some(old), new, &mut notices);
     if let Some(count) = added_partitions.as_ref().and(plan.output().partitions) {
@@ -55,6 +56,7 @@ pub(super) async fn pipeline(
         for (entry, plan) in join_entry.zip(new.upstream_join.as_ref()).into_iter().chain([(old, plan)]) {
             records.push(stored.generation_record(&entry.statement, plan)?);
         }
+        readers = readers.planned_with(PlannedWith::of_pipeline(&pipelines.server.image(), catalog, plan));
     } else {
         notices.extend(boxed(migration::run(pipelines, out.caller(), stored, (old, plan), added_partitions)).await?);
     }

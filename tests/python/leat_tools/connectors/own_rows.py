@@ -105,6 +105,33 @@ def test_a_group_stays_while_it_has_a_row_that_fails(rig: Rig) -> None:
         leat.restart(1)
 
 
+def test_a_pipeline_warns_of_an_expression_whose_failure_would_delete_a_row(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    for name in "t", "u":
+        source.create(name, "id int PRIMARY KEY, n int, v text", "VALUES (1, 1, '1')")
+        source.read(name)
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, n bigint)")
+    leat.sql(sink("o", "o"))
+    joined = "FROM t JOIN u ON u.id = t.id"
+    for query, remedy in {
+        f"SELECT t.n / u.n, COUNT(*) {joined} GROUP BY 1": "NULLIF",
+        f"SELECT CAST(t.n / u.n::numeric AS INT), COUNT(*) {joined} GROUP BY 1": "NULLIF",
+        f"SELECT CAST(EXTRACT(YEAR FROM u.v::date) AS INT), COUNT(*) {joined} GROUP BY 1": "TRY_CAST",
+        f"SELECT CAST(u.v AS INT), COUNT(*) {joined} GROUP BY 1": "TRY_CAST",
+        "SELECT id, n FROM t WHERE EXISTS (SELECT 1 FROM u WHERE u.id = t.id AND t.n / u.n > 0)": "NULLIF",
+        "SELECT t.id, u.n FROM t LEFT JOIN u ON u.id = t.id AND t.n % u.n = 0": "NULLIF",
+        f"SELECT t.n / NULLIF(u.n, 0), COUNT(*) {joined} GROUP BY 1": None,
+        f"SELECT TRY_CAST(u.v AS INT), COUNT(*) {joined} GROUP BY 1": None,
+        f"SELECT t.n / 10, SUM(t.n / u.n) {joined} WHERE CAST(u.v AS INT) / t.n > 0 GROUP BY 1": None,
+        f"SELECT t.id, t.n / u.n {joined} WHERE u.n / t.n > 0": None,
+        "SELECT CAST(v AS INT), SUM(n) / MAX(n) FROM t GROUP BY 1": None,
+    }.items():
+        leat.sql(f"INSERT INTO o {query}")
+        warnings = [it for it in leat.notices if "guard it with" in it]
+        assert [f"with {remedy} or CASE" in it for it in warnings] == [True] * bool(remedy), (query, warnings)
+        leat.sql("TERMINATE INSERT_o_1")
+
+
 def test_smoke_a_failure_after_a_join_or_an_aggregate_keeps_the_previous_row(rig: Rig) -> None:
     source, db, leat = Source(rig), rig.db, rig.leat
     source.create("t", "id int PRIMARY KEY, u int, n int", "VALUES (1, 1, 1), (2, 1, 2), (3, 2, 0)")

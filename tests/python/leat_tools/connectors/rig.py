@@ -27,9 +27,9 @@ class Brokers(Cluster):
     def live(self) -> Leat:
         return next(server for server in self.servers.values() if server.process.poll() is None)
 
-    def sql(self, text: str) -> list[list[Any]]:
+    def sql(self, text: str, server: Leat | None = None) -> list[list[Any]]:
         """Runs a script, and returns its rows."""
-        with closing(HTTPConnection(self.live.http, timeout=TIMEOUT_S)) as http:
+        with closing(HTTPConnection((server or self.live).http, timeout=TIMEOUT_S)) as http:
             http.request("POST", "/v1/sql", json.dumps({"sql": text}), {"Content-Type": "application/json"})
             events = [json.loads(line) for line in http.getresponse().read().splitlines() if line.strip()]
         self.notices = [event["notice"] for event in events if "notice" in event]

@@ -2,6 +2,7 @@
 
 import time
 from functools import partial
+from itertools import cycle
 
 from ..ports import free_port
 from ..wait import wait_until
@@ -309,7 +310,8 @@ def test_terminate_can_meet_a_migration(rig: Rig) -> None:
 
 
 def test_a_pipeline_that_starts_during_the_change_gets_the_new_columns(rig: Rig) -> None:
-    source, db, leat = Source(rig), rig.db, rig.leat
+    rig.leat = rig.brokers(3)
+    source, db, leat, servers = Source(rig), rig.db, rig.leat, cycle(rig.leat.servers.values())
     source.create("t", "id int PRIMARY KEY, n numeric(3, 1)", "VALUES (0, 1)")
     source.read("t")
     db.execute("CREATE TABLE o (id int PRIMARY KEY, n numeric)")
@@ -318,10 +320,11 @@ def test_a_pipeline_that_starts_during_the_change_gets_the_new_columns(rig: Rig)
         db.execute(f"ALTER TABLE t ALTER n TYPE numeric({digits + 1}, 1); INSERT INTO t VALUES ({digits}, {10 ** (digits - 1)})")
         # One of these meets the source's own replacement.
         while True:
-            leat.sql("INSERT INTO o SELECT id, SUM(n) FROM t GROUP BY id")
+            leat.sql("INSERT INTO o SELECT id, SUM(n) FROM t GROUP BY id", next(servers))
             assert "old columns" not in str(leat.notices)
             if f"DECIMAL({digits + 1}, 1)" in str(leat.sql("DESCRIBE t")):
                 break
             leat.sql("TERMINATE INSERT_o_1")
         db.wait_rows("TABLE o ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
         leat.sql("TERMINATE INSERT_o_1")
+    assert "a pipeline has stopped" not in "".join(rig.logs().values())

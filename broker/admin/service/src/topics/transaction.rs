@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leat_authorizer::Caller;
+use leat_metadata::record::StatementVersions;
 use leat_metadata::topics::NewTopic;
 use leat_metadata::{ATOMIC_REPLACEMENT_LEVEL, ApiError, Image, Kind, OUTDATED_PLAN, Record, RecordError};
 use leat_protocol::{Str, Uuid};
@@ -23,8 +24,10 @@ const ATTEMPTS_MAX: usize = 16;
 pub struct Transaction<'a> {
     admin: Admin<'a>,
     caller: &'a Caller,
+    base: Arc<Image>,
     image: Arc<Image>,
     records: Vec<Record>,
+    statements: Option<StatementVersions>,
     steps: Vec<Step>,
 }
 
@@ -53,11 +56,17 @@ impl<'a> Admin<'a> {
             self.sync_image().await;
             let planned = self.server.commit_planned(|image| {
                 let image = Arc::new(image.clone());
+                let (base, records, steps) = (image.clone(), Vec::new(), Vec::new());
                 let mut transaction =
-                    Transaction { admin: self, caller, image, records: Vec::new(), steps: Vec::new() };
+                    Transaction { admin: self, caller, base, image, records, statements: None, steps };
                 let result = plan(&mut transaction);
-                let Transaction { records, steps, image, .. } = transaction;
+                let Transaction { base, mut records, statements, steps, image, .. } = transaction;
                 let is_atomic = image.level() >= ATOMIC_REPLACEMENT_LEVEL;
+                if let Some((first, statements)) = records.first_mut().zip(statements.filter(|_| is_atomic))
+                    && let Some(kind) = first.kind.take()
+                {
+                    *first = base.conditional_on(kind, statements);
+                }
                 let records = records.into_iter().filter(|_| result.is_ok());
                 (records.map(|record| Record { is_atomic, ..record }).collect(), (result, steps))
             });
@@ -106,6 +115,17 @@ impl Transaction<'_> {
     /// The image after the records so far.
     pub fn image(&self) -> &Arc<Image> {
         &self.image
+    }
+
+    /// The image before its first record.
+    pub fn base(&self) -> &Image {
+        &self.base
+    }
+
+    /// Has the transaction planned again if one of these statements changes before its entry, or with `excludes_new`,
+    /// if any is created. It replaces what an earlier call has set.
+    pub fn depend_on<'a>(&mut self, statements: impl IntoIterator<Item = &'a str>, excludes_new: bool) {
+        self.statements = Some(self.base.statement_versions(statements, excludes_new));
     }
 
     /// Adds a record that the caller has authorized.

@@ -210,10 +210,14 @@ impl Placeholder {
         self.fields.iter().enumerate().any(|(column, field)| field.is_some_and(|it| it == row.field(column)))
     }
 
+    pub(super) fn key_of(&self, calc: &Calc) -> Vec<Expr> {
+        let key = self.fields.iter().zip(&calc.projection).filter(|(field, _)| field.is_none());
+        key.map(|(_, expr)| expr.clone()).collect()
+    }
+
     /// Computes the placeholders of a `calc` node from its input.
     pub(super) fn builder(&self, calc: &Calc) -> PlaceholderBuilder {
-        let key = self.fields.iter().zip(&calc.projection).filter(|(field, _)| field.is_none());
-        let key = Vec::from_iter(key.map(|(_, expr)| expr.clone()));
+        let key = self.key_of(calc);
         PlaceholderBuilder { shape: self.clone(), key: Projection::new(&[], &key), key_row: Batch::new(key.len()) }
     }
 }

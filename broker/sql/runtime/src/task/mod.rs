@@ -283,6 +283,10 @@ impl Task {
                     self.report_stop(ReasonCode::LinearMemory, reason);
                     return std::future::pending().await;
                 }
+                // Its log is deleted with it, and fails a read.
+                TaskExit::Stopped(_) if self.server.image().has_ended(self.role.pipeline.number, pipeline) => {
+                    return std::future::pending().await;
+                }
                 TaskExit::Stopped(reason) => {
                     self.report_stop(ReasonCode::Unspecified, reason);
                     // The task stays stopped until the pipeline is paused and resumed, or replaced.

@@ -1,5 +1,7 @@
 //! Replaces a table whose task has found other columns, as its creator would with `CREATE OR REPLACE TABLE`.
 
+use std::collections::BTreeSet;
+
 use leat_admin::authentication::Session;
 use leat_admin::{Caller, Meter};
 use leat_connector_api::Column;
@@ -22,16 +24,50 @@ type Columns = Vec<(String, LogicalType)>;
 /// How often a refused change is tried at once, while other statements keep changing.
 const ATTEMPTS_MAX: u32 = 10;
 
+/// What the broker's own statement was derived from.
+#[derive(Debug)]
+pub(crate) struct Evolved {
+    pub(crate) connector: Connector,
+    readers: BTreeSet<u64>,
+}
+
+impl Evolved {
+    fn new(catalog: &Catalog, connector: &Connector) -> Evolved {
+        Evolved { connector: connector.clone(), readers: readers(catalog, &connector.name) }
+    }
+
+    /// It gives way to the statements of users.
+    pub(super) fn check(&self, pipelines: &Pipelines) -> Result<(), Failure> {
+        let (image, name) = (pipelines.server.image(), &self.connector.name);
+        if !is_current(&image, &self.connector) {
+            return Err(Failure::new(ErrorKind::Retriable, format!("{name} was changed meanwhile")));
+        }
+        // A reader that has started meanwhile may need another sink to be widened.
+        if readers(&pipelines.catalog(&image), name).is_subset(&self.readers) {
+            Ok(())
+        } else {
+            Err(Failure::outdated())
+        }
+    }
+}
+
+/// What depends on a table, by numbers that a migration keeps.
+fn readers(catalog: &Catalog, table: &str) -> BTreeSet<u64> {
+    let dependents = catalog.find(table).map(|it| catalog.dependents(&it.statement)).unwrap_or_default();
+    dependents.into_iter().map(|it| it.statement.compile_order).collect()
+}
+
 /// Runs until the broker stops.
 pub(crate) async fn serve(pipelines: &Pipelines) {
     loop {
         let (connector, evolution) = pipelines.connectors.evolutions.next().await;
         let (name, mut attempts) = (&connector.name, 1..ATTEMPTS_MAX);
         let result = loop {
-            let before = pipelines.server.image();
+            let current_readers = || readers(&pipelines.catalog(&pipelines.server.image()), name);
+            let before = current_readers();
             let result = boxed(evolve(pipelines, &connector, evolution.clone())).await;
-            // A reader that has started meanwhile may need another sink to be widened.
-            if result.is_ok() || before.has_same_statements(&pipelines.server.image()) || attempts.next().is_none() {
+            let is_contended = result.as_ref().is_err_and(|it| it.is_outdated() || before != current_readers());
+            if !is_contended || attempts.next().is_none() {
                 break result;
             }
         };
@@ -47,7 +83,7 @@ pub(crate) async fn serve(pipelines: &Pipelines) {
     }
 }
 
-pub(super) fn is_current(image: &Image, connector: &Connector) -> bool {
+fn is_current(image: &Image, connector: &Connector) -> bool {
     image
         .connector(&connector.name)
         .is_some_and(|it| (&it.id, it.version, it.state()) == (&connector.id, connector.version, connector.state()))
@@ -63,7 +99,7 @@ async fn evolve(pipelines: &Pipelines, connector: &Connector, evolution: Evoluti
     let (entry, definition) = entry.and_then(|it| Some((it, it.definition()?))).ok_or(CatalogError::NoDefinition)?;
     let Evolution::Columns(columns) = evolution else {
         check_follows_schemas(&catalog, entry, definition)?;
-        return replace(pipelines, connector, &entry.statement, &entry.statement.text).await;
+        return replace(pipelines, Evolved::new(&catalog, connector), &entry.statement, &entry.statement.text).await;
     };
     let columns = Vec::from_iter(columns.into_iter().map(|Column { name, data_type }| (name, data_type)));
     let (old, key) = definition.physical_columns();
@@ -71,8 +107,12 @@ async fn evolve(pipelines: &Pipelines, connector: &Connector, evolution: Evoluti
     // The sinks come first, since the source's snapshot fills their columns.
     for (sink, text) in sink_statements(pipelines, &catalog, (&entry.statement, &text), (&old, &columns))? {
         let Some(connector) = image.connector(&sink.name) else { continue };
-        let Err(reason) = boxed(replace(pipelines, connector, &sink, &text)).await else { continue };
-        if reason.kind() == ErrorKind::Retriable || !is_current(&pipelines.server.image(), connector) {
+        let evolved = Evolved::new(&catalog, connector);
+        let Err(reason) = boxed(replace(pipelines, evolved, &sink, &text)).await else { continue };
+        if reason.kind() == ErrorKind::Retriable {
+            return Err(reason);
+        }
+        if !is_current(&pipelines.server.image(), connector) {
             return Err(Failure::new(ErrorKind::Retriable, reason.message));
         }
         // Its pipeline rejects a value that does not fit, but would omit a column without a sign.
@@ -81,7 +121,7 @@ async fn evolve(pipelines: &Pipelines, connector: &Connector, evolution: Evoluti
         }
         tracing::warn!(connector = %sink.name, %reason, "a sink keeps types that are narrower than its source's");
     }
-    replace(pipelines, connector, &entry.statement, &text).await
+    replace(pipelines, Evolved::new(&catalog, connector), &entry.statement, &text).await
 }
 
 fn check_follows_schemas(catalog: &Catalog, sink: &CatalogEntry, definition: &Definition) -> Result<(), Failure> {
@@ -235,12 +275,12 @@ fn with_places_of(column: &LogicalType, values: &LogicalType) -> Option<LogicalT
     }
 }
 
-async fn replace(pipelines: &Pipelines, connector: &Connector, old: &Statement, text: &str) -> Result<(), Failure> {
+async fn replace(pipelines: &Pipelines, evolved: Evolved, old: &Statement, text: &str) -> Result<(), Failure> {
     let statement = sql::as_replacement(text, &types_of(&old.settings))?.ok_or(CatalogError::NoDefinition)?;
     let creator = old.creator.as_ref().map_or_else(Caller::internal, |it| Caller::new(&it.principal, it.host));
     let (sender, mut events) = mpsc::channel(BUFFERED_EVENTS_MAX);
     let mut out = EventSender::new(sender, Meter::new(pipelines.server.clone(), creator.clone()));
-    out.evolved = Some(connector.clone());
+    out.evolved = Some(evolved);
     let (session, script) =
         (Session::of_gateway(creator), Script { settings: old.settings.clone(), ..Script::default() });
     let discard = async { while events.recv().await.is_some() {} };

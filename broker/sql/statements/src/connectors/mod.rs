@@ -6,7 +6,7 @@ pub(crate) mod evolution;
 pub(crate) mod input;
 mod notices;
 mod options;
-pub(crate) mod planned_tables;
+pub(crate) mod planned_with;
 pub(crate) mod query;
 mod table;
 mod topics;

@@ -13,11 +13,12 @@ use leat_planner::notice::{Code, Notice};
 use leat_planner::sql::{self, Define, Setting, Statement, StatementKind};
 use leat_protocol::Uuid;
 use leat_sql_catalog::{CatalogError, recompile, types_of};
-use leat_sql_runtime::{CatalogEntry, Pipelines, connectors};
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, connectors};
 use leat_values::decimal::DIGITS_MAX;
 use leat_values::logical::LogicalType;
 
 use super::options::{OptionChange, redacted};
+use super::planned_with::PlannedWith;
 use super::{conflict, connection, control, require, topics};
 use crate::authorization::SqlAuthorizer;
 use crate::define::check_definition;
@@ -34,6 +35,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(300);
 /// `CREATE [OR REPLACE] TABLE`. Only `define` has the secrets.
 pub(crate) async fn create(
     pipelines: &Pipelines,
+    catalog: &Catalog,
     stored: &StoredStatement<'_>,
     define: &Define,
     declared: Definition,
@@ -44,7 +46,7 @@ pub(crate) async fn create(
     let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         let before = pipelines.server.image();
-        let result = boxed(try_create(pipelines, stored, define, declared.clone(), replaces, out)).await;
+        let result = boxed(try_create(pipelines, catalog, stored, define, declared.clone(), replaces, out)).await;
         let after = pipelines.server.image();
         let is_contended = is_migrating(&before) || is_migrating(&after) || !before.has_same_statements(&after);
         let can_retry = replaces && matches!(result, Err(ScriptError::Failed(_))) && Instant::now() < deadline;
@@ -57,6 +59,7 @@ pub(crate) async fn create(
 
 async fn try_create(
     pipelines: &Pipelines,
+    catalog: &Catalog,
     stored: &StoredStatement<'_>,
     define: &Define,
     declared: Definition,
@@ -91,7 +94,10 @@ async fn try_create(
         Some(evolved) if only_retypes_sink(pipelines, &declared) => {
             let (columns, primary_key) = declared.physical_columns();
             let columns = columns.into_iter().map(|(name, data_type)| Column { name, data_type }).collect();
-            (Table { columns, primary_key, details: evolved.details.clone().into(), ..Table::default() }, Vec::new())
+            (
+                Table { columns, primary_key, details: evolved.connector.details.clone().into(), ..Table::default() },
+                Vec::new(),
+            )
         }
         _ => boxed(prepare(pipelines, &*driver, &connector, &declared)).await?,
     };
@@ -102,7 +108,9 @@ async fn try_create(
         boxed(replace(pipelines, &stored, &definition, connector, &table, out)).await?;
     } else {
         connector.details = table.details.to_vec();
-        boxed(topics::create_and_store(pipelines, out.caller(), &definition, stored.record(name), connector)).await?;
+        let input = Vec::from_iter(definition.sink_input().map(|it| &it.source));
+        let (record, planned_with) = (stored.record(name), PlannedWith::of_reader(&image, catalog, &input, name));
+        boxed(topics::create_and_store(pipelines, out.caller(), &definition, record, connector, &planned_with)).await?;
     }
     // The task may wait for the replacement of another table, which comes next.
     if out.evolved.is_none() {
@@ -171,10 +179,7 @@ async fn replace(
 
 /// The broker's own statement gives way to those of users.
 fn check_unchanged(pipelines: &Pipelines, out: &EventSender) -> Result<(), Failure> {
-    match out.evolved.as_ref().filter(|it| !super::evolution::is_current(&pipelines.server.image(), it)) {
-        Some(connector) => Err(Failure::new(ErrorKind::Retriable, format!("{} was changed meanwhile", connector.name))),
-        None => Ok(()),
-    }
+    out.evolved.as_ref().map_or(Ok(()), |it| it.check(pipelines))
 }
 
 /// What prevents `new` from continuing with the topic of `old`.

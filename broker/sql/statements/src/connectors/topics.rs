@@ -10,6 +10,7 @@ use leat_planner::compile::Definition;
 use leat_sql_runtime::Pipelines;
 use leat_values::SqlState;
 
+use super::planned_with::PlannedWith;
 use crate::topics::{self, new_topic};
 use crate::{Failure, stored};
 
@@ -38,6 +39,7 @@ pub(super) async fn create_and_store(
     table: &Definition,
     record: StatementStored,
     mut connector: Connector,
+    planned_with: &PlannedWith,
 ) -> Result<(), Failure> {
     let server = &pipelines.server;
     let ([name, rejected], record_bytes) = (names(table), RECORD_BYTES_MAX.to_string());
@@ -55,6 +57,7 @@ pub(super) async fn create_and_store(
     let rejected = new_topic(&rejected, 1, replicas, &[size, ("cleanup.policy", "delete")]);
     let rejected = NewTopic { role: TopicRole::SideOutput, ..rejected };
     topics::transact(server, caller, |transaction| {
+        planned_with.require(transaction)?;
         let topic_id = match table.sink_input() {
             Some(input) => topics::require(transaction.image(), &input.source.topic)?.id,
             None => topics::create(transaction, &rows)?,

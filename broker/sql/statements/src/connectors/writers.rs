@@ -5,6 +5,7 @@ use std::time::Duration;
 use leat_admin::Caller;
 use leat_metadata::record::{OutputCleanup, StatementStored};
 use leat_metadata::{GENERATIONS_MAX, Image, SQL_REVISION_LEVEL, Statement, Topic};
+use leat_plan::PhysicalPlan;
 use leat_plan::graph::Graph;
 use leat_planner::notice::{Code, Notice};
 use leat_planner::optimize;
@@ -23,22 +24,26 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const CORRECTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Warnings for a pipeline that is about to write a sink with a key.
-pub(crate) async fn warnings(pipelines: &Pipelines, sink: &str) -> Result<Vec<Notice>, Failure> {
-    let image = pipelines.server.image();
+pub(crate) async fn warnings(pipelines: &Pipelines, plan: &PhysicalPlan) -> Result<Vec<Notice>, Failure> {
+    let (image, sink) = (pipelines.server.image(), &plan.output().topic);
     let Some(topic) = keyed_topic(pipelines, &image, sink) else { return Ok(Vec::new()) };
-    let message = if image.pipeline_writing_to(topic.id).is_some() {
+    let failure = plan.graph().and_then(|it| leat_operators::deleting_failure(it)).map(|(expression, remedy)| {
         format!(
+            "{expression} decides which row of {sink} a joined row belongs to. If it fails, the previous result of that \
+             row is deleted: guard it with {remedy} or CASE."
+        )
+    });
+    let other_rows = if image.pipeline_writing_to(topic.id).is_some() {
+        Some(format!(
             "Another pipeline writes {sink}. If a key moves from one to the other, its row can be deleted and inserted \
              again: to avoid that, combine the queries with UNION ALL."
-        )
-    } else if has_old_rows(pipelines, &image, topic).await? {
-        format!(
-            "{sink} keeps the rows of earlier pipelines that this one does not write. RESUME {sink} RESYNC deletes them."
-        )
+        ))
     } else {
-        return Ok(Vec::new());
+        has_old_rows(pipelines, &image, topic).await?.then(|| format!(
+            "{sink} keeps the rows of earlier pipelines that this one does not write. RESUME {sink} RESYNC deletes them."
+        ))
     };
-    Ok(vec![Notice::warning(Code::ExistingData, message)])
+    Ok(other_rows.into_iter().chain(failure).map(|it| Notice::warning(Code::ExistingData, it)).collect())
 }
 
 /// Deletes the rows of ended pipelines that the current ones have not written again. Returns what has become of them.

@@ -143,7 +143,7 @@ async fn earlier_columns(
 ) -> Result<Vec<(String, LogicalType)>, Failure> {
     let (image, mut columns) = (cx.server().image(), Vec::new());
     let catalog = cx.pipelines.catalog(&image);
-    let sink = cx.out.evolved.as_ref().and_then(|it| catalog.definitions.get(&it.name));
+    let sink = cx.out.evolved.as_ref().and_then(|it| catalog.definitions.get(&it.connector.name));
     let Some(input) = sink.and_then(Definition::sink_input).map(|it| &it.source) else { return Ok(columns) };
     let own = input.schemas.value.reader.as_ref().and_then(|it| it.id);
     let versions = image.schemas().subject(&format!("{topic}-value")).map_or(&[][..], |it| &it.versions[..]);

@@ -104,8 +104,11 @@ pub(super) async fn materialize_for(
         return Err(Failure::new(ErrorKind::Denied, message));
     }
     for name in &views {
-        materialize(pipelines, name).await.map_err(|reason| {
-            Failure::new(reason.kind(), format!("the view {name} cannot get its pipeline and topic: {reason}"))
+        materialize(pipelines, name).await.map_err(|reason| match reason.is_outdated() {
+            true => reason,
+            false => {
+                Failure::new(reason.kind(), format!("the view {name} cannot get its pipeline and topic: {reason}"))
+            }
         })?;
     }
     Ok(!views.is_empty())
