@@ -3,7 +3,9 @@
 import re
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
+from ..sql_client import StatementError
 from ..wait import wait_until
 from ..workspace import ROOT
 from .own_rows import copied, sink
@@ -276,6 +278,45 @@ def test_a_publication_of_a_schema_publishes_its_tables(rig: Rig) -> None:
     source.read("t", options=", 'publication.name'='p'")
     rig.db.execute("DELETE FROM t WHERE id = 1")
     source.agree("t")
+
+
+def test_changes_are_written_between_the_snapshots_of_small_tables(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    for name in "abc":
+        source.add(name)
+        leat.command("topic", "alter", name, "--config", "message.timestamp.type=LogAppendTime")
+    leat.stop(1)
+    db.execute("INSERT INTO a VALUES (3)" + "".join(f"; ALTER TABLE {name} ALTER v TYPE text USING v || 'x'" for name in "bc"))
+    leat.start(1)
+    source.agree("a", "b", "c")
+    times = {name: max(record["timestamp"] for record in leat.consume(name)) for name in "abc"}
+    assert times["a"] < max(times["b"], times["c"]), times
+
+
+def test_an_unused_column_is_dropped_while_the_snapshot_waits(rig: Rig) -> None:
+    source = Source(rig)
+    source.create("t", "id int PRIMARY KEY, v text, unused int")
+    with rig.db.connect() as session, session.transaction():
+        session.execute("SELECT pg_current_xact_id()")
+        rig.leat.sql(statement("t"))
+        source.waits("t", "open transactions")
+        session.execute("ALTER TABLE t DROP unused")
+    source.agree("t")
+
+
+def test_changes_from_before_a_drop_have_the_column(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig, "id int PRIMARY KEY, v text, w int DEFAULT 1").leat
+    leat.sql("INSERT INTO o SELECT * FROM t WHERE w > 0")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    leat.sql("PAUSE t")
+    leat.wait_state("t", "paused")
+    db.execute("UPDATE t SET v = 'before' WHERE id = 1; ALTER TABLE t DROP w; UPDATE t SET v = 'after' WHERE id = 2")
+    with suppress(StatementError):
+        leat.sql("RESUME t")
+    error = leat.wait_state("t", "failed")["error"]
+    assert "can change or delete its results" in error, error
+    leat.sql(error.split("to continue, run ")[1])
+    db.wait_rows("TABLE o", [(1, "before", 1)])
 
 
 def test_a_rename_is_followed_after_an_unused_column_was_dropped(rig: Rig) -> None:

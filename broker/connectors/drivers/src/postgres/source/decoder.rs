@@ -55,10 +55,12 @@ impl<'a> Decoder<'a> {
         let (tables, mut columns) = (task.tables, Vec::new());
         let table = &tables[self.table];
         for (index, column) in table.columns.iter().enumerate() {
-            // The changes from before a rename have the column's own name.
+            // The changes from before a rename or a drop have the column's own name.
             let source_name = capture::source_name(table, column);
+            let is_dropped = || self.capture.as_ref().is_some_and(|it| it.relation.position(&column.name).is_none());
             let names = [source_name, &column.name];
-            let field = names.iter().filter(|_| !source_name.is_empty()).find_map(|it| field(relation, it));
+            let field =
+                names.iter().filter(|_| !source_name.is_empty() || is_dropped()).find_map(|it| field(relation, it));
             let attribute = self.capture.as_ref().filter(|capture| capture.attributes[index].is_some());
             if field.is_none() && (attribute.is_some() || table.primary_key.contains(&index)) {
                 return Err(Obstacle::Columns);

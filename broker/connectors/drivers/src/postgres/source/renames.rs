@@ -39,7 +39,8 @@ pub(super) fn check_columns(task: &Task<'_>, index: usize, capture: &Capture) ->
         } else if table.primary_key.contains(&missing) {
             return Err(Exit::Stop(index, capture.missing_column(table).unwrap_or_default()));
         } else if let Some(reader) = task.output.reader_of(index, &column.name) {
-            causes.push(format!("the column {} was dropped, so {reader} would read null for it", column.name));
+            let effect = "would read null for it, which can change or delete its results";
+            causes.push(format!("the column {} was dropped, so {reader} {effect}", column.name));
         }
     }
     if !causes.is_empty() {

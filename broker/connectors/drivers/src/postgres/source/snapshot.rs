@@ -90,7 +90,9 @@ pub(super) async fn take(task: &mut Task<'_>, server: Server, index: usize) -> R
         writer.write_truncation(task.output);
     }
     replication.start_copy(&format!("COPY ({}) TO STDOUT", capture.select())).await?;
-    Rows { index, replication, writer, buffers: Buffers::default(), read_at: Instant::now() }.copy(task).await?;
+    Rows { index, replication, writer, buffers: Buffers::default(), read_at: Instant::now() }
+        .copy(task, commit_lsn)
+        .await?;
     if !table.primary_key.is_empty() {
         task.commit().await?;
         task.output.delete_replaced(index).await?;
@@ -141,10 +143,12 @@ async fn lock(replication: &mut Client, capture: &Capture) -> Result<()> {
     let query = format!(
         "{select} LIMIT 0; SELECT FROM pg_class WHERE oid = {oid} AND relfilenode <> pg_relation_filenode(oid)"
     );
-    if replication.simple_query(&query).await?.is_empty() {
-        return Ok(());
+    match replication.simple_query(&query).await {
+        Ok(rows) if rows.is_empty() => Ok(()),
+        // The next run decides about a column or a table that has been dropped or renamed during the wait.
+        Err(error) if !matches!(error.code(), "42703" | "42P01") => Err(error.into()),
+        _ => Err(Error::Transient(format!("{} was altered as its snapshot began", capture.relation.sql_name())).into()),
     }
-    Err(Error::Transient(format!("{} was rewritten as its snapshot began", capture.relation.sql_name())).into())
 }
 
 /// The rows of a snapshot.
@@ -158,7 +162,7 @@ struct Rows<'a> {
 }
 
 impl Rows<'_> {
-    async fn copy(mut self, task: &mut Task<'_>) -> Result<()> {
+    async fn copy(mut self, task: &mut Task<'_>, snapshot_lsn: u64) -> Result<()> {
         let (reporter, others) = (task.cx.reporter, task.streaming_tables());
         if !others.is_empty() {
             match Stream::open(task).await {
@@ -166,7 +170,8 @@ impl Rows<'_> {
                     while self.read(stream.task).await? {
                         stream = stream.take_turn().await.map_err(Exit::unconfined)?;
                     }
-                    return Ok(());
+                    // Small tables take no turn, and the next snapshot may follow at once.
+                    return stream.catch_up(snapshot_lsn).await.map_err(Exit::unconfined);
                 }
                 Err(Exit::Error(client::Error::TooManyConnections(error))) => {
                     let reason = format!("its changes wait for the snapshot of another table: {error}");

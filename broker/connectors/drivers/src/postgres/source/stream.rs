@@ -25,6 +25,8 @@ const TABLES_PER_POLL: usize = 4;
 /// While a table is copied: how long the stream is read at a time, and how long it may be silent.
 const TURN: Duration = Duration::from_millis(200);
 const TURN_SILENCE: Duration = Duration::from_millis(1);
+/// How long it is read between two snapshots.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most WAL that the slot retains for a paused table while others run.
 const RETAINED_BYTES_MAX: u64 = 1 << 30;
 
@@ -155,6 +157,16 @@ impl<'a, 't> Stream<'a, 't> {
             self.commit().await?;
         }
         self.mark_boundary().map(|()| self)
+    }
+
+    /// Takes a turn that lasts until `lsn`, unless the backlog is long.
+    pub(super) async fn catch_up(mut self, lsn: u64) -> Result<()> {
+        let end = Instant::now() + CATCH_UP_TIMEOUT;
+        while self.task.position.lsn < lsn && Instant::now() < end {
+            self.step(Some(TURN)).await?;
+            self = self.reconnect_if_due().await?;
+        }
+        self.take_turn().await.map(drop)
     }
 
     async fn reconnect_if_due(mut self) -> Result<Self> {
