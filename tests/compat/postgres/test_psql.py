@@ -1,12 +1,13 @@
 """psql: its descriptions of the catalog, COPY, cursors and errors."""
 
+import os
 import subprocess
 
 import pytest
 
 
 def psql(*commands: str) -> str:
-    argv = ["psql", "-XAtq", *(f"--command={command}" for command in commands)]
+    argv = [os.environ.get("PSQL", "psql"), "-XAtq", *(f"--command={command}" for command in commands)]
     return subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, encoding="utf-8", timeout=60).stdout
 
 

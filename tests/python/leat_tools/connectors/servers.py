@@ -7,14 +7,13 @@ import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
-from functools import cache
 from pathlib import Path
 from typing import Any
 
 import pika
 import psycopg
 
-from ..cache import Unavailable, run_quietly, stamped, user_cache
+from ..conda import install
 from ..ports import free_port
 from ..process import Server
 from ..wait import wait_until
@@ -22,20 +21,6 @@ from ..wait import wait_until
 PASSWORD = "pw-7c41e9d2"
 # PostgreSQL refuses to run as root.
 POSTGRES_USER = "nobody" if os.geteuid() == 0 else None
-
-
-@cache
-def install(package: str, version: str) -> Path:
-    """Returns the directory of the programs. For root it is outside the home directory, which `nobody` cannot read."""
-    prefix = (Path("/var/cache/leat-servers") if POSTGRES_USER else user_cache("LEAT_SERVERS_CACHE", "leat-servers")) / f"{package}-{version}"
-    with stamped(prefix, version) as is_stale:
-        if is_stale:
-            if not shutil.which("micromamba"):
-                raise Unavailable("needs micromamba on PATH, to install the servers from conda-forge")
-            # An interrupted installation leaves a directory that micromamba refuses.
-            shutil.rmtree(prefix, ignore_errors=True)
-            run_quietly("micromamba", "create", "-y", "-p", prefix, "--override-channels", "-c", "conda-forge", f"{package}={version}")
-    return prefix / "bin"
 
 
 def create_certificates(directory: Path, user: str | None = None) -> None:

@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing
 from http.client import HTTPConnection
 from pathlib import Path
 
-from ..connectors.servers import install
+from ..conda import install
 from ..ports import free_port
 from ..process import Server
 from ..tiering import minio

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from ..cache import compat_cache, require, virtualenv
 from ..compat.clients import go, npm_install
+from ..conda import install
 from ..java import compile_classes, fetch_jars
 from ..workspace import COMPAT
 from .servers import SERVERS, Environment
@@ -31,6 +32,10 @@ def tool(name: str) -> list[str]:
     return pytest(name, str(virtualenv("postgres-tools", TESTS / "tools-requirements.txt")))
 
 
+def newest_psql() -> list[str]:
+    return ["env", f"PSQL={install('postgresql', '18') / 'psql'}", *pytest("psql")]
+
+
 def jdbc() -> list[str]:
     directory, pom = compat_cache() / "jdbc", TESTS / "pom.xml"
     return ["java", "-cp", compile_classes(directory / "classes", [TESTS / "Jdbc.java"], fetch_jars(directory, pom), pom), "Jdbc"]
@@ -44,6 +49,7 @@ def node_postgres() -> list[str]:
 # Each installs its client, and returns the command of its tests.
 CLIENTS: dict[str, Callable[[], list[str]]] = {
     **{client: partial(pytest, client) for client in ("psql", "psycopg2", "psycopg", "asyncpg", "sqlalchemy")},
+    "psql-18": newest_psql,
     "jdbc": jdbc,
     "pgx": lambda: [str(go("pgx", "pgx"))],
     "node-postgres": node_postgres,

@@ -22,9 +22,10 @@ use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 use sqlparser::ast;
 
-pub(in crate::compile) const SET_FUNCTIONS: [&str; 7] = [
+pub(in crate::compile) const SET_FUNCTIONS: [&str; 8] = [
     "GENERATE_SERIES",
     "GENERATE_SUBSCRIPTS",
+    "PG_PARTITION_ANCESTORS",
     "PG_SLEEP",
     "REGEXP_SPLIT_TO_TABLE",
     "STRING_TO_TABLE",
@@ -113,6 +114,11 @@ impl Binder<'_> {
             ("_PG_EXPANDARRAY", [array]) => {
                 let length = compile(&renamed("CARDINALITY"))?.expr;
                 return Ok((super::unnest::array_of(array, scope)?, Results::Numbered(length)));
+            }
+            // No table is a partition of another.
+            ("PG_PARTITION_ANCESTORS", [table]) if self.is_batch => {
+                let none = TypedExpr::new(Expr::Array(Vec::new()), Type::Array(Type::Null.into()));
+                return compile(table).map(|_| (none, Results::Elements));
             }
             ("REGEXP_SPLIT_TO_TABLE" | "STRING_TO_TABLE", _) => {
                 return Ok((compile(&renamed(&name.replace("TABLE", "ARRAY")))?, Results::Elements));
