@@ -41,6 +41,8 @@ fn a_group_resumes_and_is_described_reset_and_deleted() {
     assert!(shown.contains("LAG") && shown.contains("coordinator") && shown.contains("0 members"), "{shown}");
 
     let reset = |args: &[&str]| client(&[&["group", "reset", &group], args].concat());
+    let beyond = reset(&["--to", "1736931660000"]);
+    assert!(beyond.err.contains("ends at offset 10") && beyond.err.contains("--to @1736931660000"), "{beyond:?}");
     let dry = reset(&["--to", "earliest"]);
     assert!(dry.err.contains("nothing was changed"), "{dry:?}");
     assert!(dry.ok().lines().nth(1).unwrap().split_whitespace().eq([&*topic, "0", "8", "0"]));

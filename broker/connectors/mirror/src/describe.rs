@@ -114,7 +114,7 @@ async fn compare(link: &Link, mirror: &Mirror, description: &mut MirrorDescripti
         if let Some(lag @ 1..) = topic.lag.filter(|_| !followed.contains(topic.name.as_str())) {
             let name = &topic.name;
             description.warnings.push(format!(
-                "The source's topic {name} has {lag} offsets after those that were promoted, which are not copied."
+                "Warning: the source's topic {name} was written after its promotion. Offsets that are not copied: {lag}."
             ));
         }
     }

@@ -96,6 +96,12 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         let (group, verb) = (&args.group, if args.shift.is_some() { "shift" } else { "reset" });
         report!("Warning: group {group} has no committed offset to {verb} there; use --topic and --to.");
     }
+    if let Some(Position::Offset(offset)) = args.to
+        && let Some(change) = changes.iter().find(|it| it.to < offset)
+    {
+        let (partition, end) = (&change.partition, change.to);
+        report!("Warning: {partition} ends at offset {end}. For a time in milliseconds, use --to @{offset}.");
+    }
     print_changes(&args, &changes)?;
     if members > 0 {
         report!("nothing was changed. Stop the group's members, and pass --execute to apply the change");

@@ -126,7 +126,7 @@ def test_smoke_a_topic_and_its_group_move_with_their_offsets(rig: Rig) -> None:
     produce(leat, "t", range(20, 25))
     assert [json.loads(line)["offset"] for line in leat.command("consume", "t", "--group", "g", "--count", 21, "--json").splitlines()] == list(range(4, 25))
     produce(source, "t", range(2))
-    assert "2 offsets after those that were promoted" in str(describe(leat)["warnings"])
+    assert "after its promotion. Offsets that are not copied: 2." in str(describe(leat)["warnings"])
     assert "at offset 20" in failure(leat, "mirror", "verify", "m")
     leat.command("mirror", "delete", "m")
     assert len(records(leat, "t")) == 25
