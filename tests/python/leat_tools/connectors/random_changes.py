@@ -44,7 +44,7 @@ class Run:
     def __init__(self, rig: Rig, seed: int) -> None:
         self.draw, self.source, self.db, self.leat = random.Random(seed), Source(rig), rig.db, rig.leat
         self.name, self.amount_max, self.partitions, self.paused = "name", 100, [0], set[str]()
-        self.places = 2
+        self.places, self.notices = 2, list[str]()
         self.migrations = [self.widen, self.add_places, self.rename, self.drop_unused, self.add_column, self.change_to_text]
         self.db.execute(SCHEMA + "".join(f"; INSERT INTO {name} VALUES ({row})" for name, row in OWN_ROWS.items()))
         for name in "customers", "orders":
@@ -137,6 +137,7 @@ class Run:
         if self.places > 2:
             self.leat.sql(sink(name, name).replace("CREATE", "CREATE OR REPLACE"))
         self.leat.sql(f"INSERT INTO {name} {QUERIES[name]}; RESUME {name} RESYNC")
+        self.notices += self.leat.notices
 
     def kill(self) -> None:
         self.leat.kill(1)
@@ -163,5 +164,5 @@ def test_targets_end_equal_to_their_queries(rig: Rig) -> None:
                     step()
                 run.check()
             except Exception as error:
-                error.add_note(f"LEAT_TEST_SEED={seed}, after {', '.join(steps)}\n{own.diagnosis()}")
+                error.add_note(f"LEAT_TEST_SEED={seed}, after {', '.join(steps)}\n{run.notices}\n{own.diagnosis()}")
                 raise

@@ -328,3 +328,25 @@ def test_a_pipeline_that_starts_during_the_change_gets_the_new_columns(rig: Rig)
         db.wait_rows("TABLE o ORDER BY 1", db.execute("TABLE t ORDER BY 1"))
         leat.sql("TERMINATE INSERT_o_1")
     assert "a pipeline has stopped" not in "".join(rig.logs().values())
+
+
+def test_resync_waits_while_its_source_gets_new_columns(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, n numeric(3, 1)", "SELECT generate_series(1, 10), 1")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, n numeric, mark text)")
+    insert = "INSERT INTO o SELECT id, SUM(n) FROM t GROUP BY id"
+    leat.sql(sink("o (id INT PRIMARY KEY NOT ENFORCED, n DECIMAL(38, 10))", "o") + insert)
+    db.wait_rows("SELECT count(*) FROM o", [(10,)])
+    db.execute("UPDATE o SET mark = 'kept'")
+    for scale in range(2, 8):
+        leat.sql("TERMINATE INSERT_o_1")
+        db.execute(f"DELETE FROM t WHERE id = {scale}")
+        leat.wait_rows(f"SELECT id FROM t WHERE id = {scale}", [])
+        leat.sql(insert)
+        db.execute(f"ALTER TABLE t ALTER n TYPE numeric({scale + 2}, {scale}); UPDATE t SET n = {scale} WHERE id = 1")
+        time.sleep(0.02 * (scale - 2))
+        leat.sql("RESUME o RESYNC")
+        assert "keeps the rows" not in str(leat.notices), leat.notices
+        db.wait_rows("TABLE o ORDER BY 1", db.execute("SELECT *, 'kept' FROM t ORDER BY 1"))
+        leat.wait_rows("SELECT n::int FROM t WHERE id = 1", [[scale]])

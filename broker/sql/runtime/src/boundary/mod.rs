@@ -49,7 +49,7 @@ pub struct Writer {
     /// The partition whose leader has the gate.
     group: Option<GroupId>,
     /// It or a projection is paused, and whether that is a pipeline, which may have stopped within a unit.
-    pub(crate) is_paused: bool,
+    pub is_paused: bool,
     has_paused_projection: bool,
     /// The topic that it writes, and the projections from there to the requested one.
     topic: Uuid,

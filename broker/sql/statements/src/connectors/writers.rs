@@ -1,6 +1,7 @@
 //! The pipelines that write a sink, and the rows that ended ones have left in it.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use leat_admin::Caller;
 use leat_metadata::record::{OutputCleanup, StatementStored};
@@ -19,6 +20,9 @@ use crate::{Failure, cleanup, read_your_writes, restart, topics};
 
 /// How long `RESYNC` waits for the pipelines of a sink to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How often it asks a source that has halted.
+const HALTED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How soon a broker repeats a failed correction, or notices that it leads the metadata.
 const CORRECTION_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,23 +68,43 @@ pub(super) async fn delete_old_rows(pipelines: &Pipelines, sink: &str) -> Option
 
 async fn try_delete_old_rows(pipelines: &Pipelines, sink: &str) -> Result<bool, Failure> {
     let image = pipelines.server.image();
-    let (Some(topic), catalog) = (keyed_topic(pipelines, &image, sink), pipelines.catalog(&image)) else {
-        return Ok(false);
-    };
-    let writers = Vec::from_iter(catalog.writers(topic.id));
-    if writers.is_empty() || !has_old_rows(pipelines, &image, topic).await? {
+    let Some(topic) = keyed_topic(pipelines, &image, sink) else { return Ok(false) };
+    if image.pipeline_writing_to(topic.id).is_none() || !has_old_rows(pipelines, &image, topic).await? {
         return Ok(false);
     }
     if image.level() < SQL_REVISION_LEVEL {
         return Err(conflict(format!("deleting them needs feature level {SQL_REVISION_LEVEL}")));
     }
-    for writer in catalog.with_upstream(writers.clone()) {
-        catch_up(pipelines, writer, writers.iter().any(|it| it.statement.number == writer.statement.number)).await?;
-    }
+    let image = catch_up_writers(pipelines, topic).await?;
     let select = |row: &Row, _| (!row.is_tombstone).then_some(row.timestamp);
     let deletion =
         topic_rows::delete(pipelines, &mut Deleter::EndedPipeline, topic, |it| has_ended(&image, it), select).await;
     Ok(deletion?.has_deleted)
+}
+
+/// Returns an image whose writers of the topic have caught up. A migration meanwhile replaces one by another.
+async fn catch_up_writers(pipelines: &Pipelines, topic: &Topic) -> Result<Arc<Image>, Failure> {
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    loop {
+        let image = pipelines.server.image();
+        let catalog = pipelines.catalog(&image);
+        let writers = Vec::from_iter(catalog.writers(topic.id));
+        if writers.is_empty() || Instant::now() >= deadline {
+            return Err(conflict("its pipelines have changed meanwhile; repeat this".to_owned()));
+        }
+        let (all, mut result) = (catalog.with_upstream(writers.clone()), Ok(()));
+        for entry in &all {
+            result = catch_up(pipelines, entry, writers.iter().any(|it| it.statement.number == entry.statement.number))
+                .await;
+            if result.is_err() {
+                break;
+            }
+        }
+        let current = pipelines.server.image();
+        if !all.iter().any(|it| current.has_ended(it.statement.number, &it.statement.name)) {
+            return result.map(|()| image);
+        }
+    }
 }
 
 /// Waits until a pipeline has written all rows that its sources have, after their snapshots.
@@ -91,16 +115,24 @@ pub(crate) async fn catch_up(pipelines: &Pipelines, entry: &CatalogEntry, needs_
     if needs_history && !restart::reads_all_history(&pipelines.server, plan).await? {
         return Err(conflict(format!("{name} has not read all records of its sources")));
     }
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     for source in entry.statement.topics.iter().flat_map(|topics| topics.inputs()) {
-        if !matches!(boundary::find(pipelines, source, CATCH_UP_TIMEOUT).await, Ok(_) | Err(NoBoundary::NoWriter)) {
-            return Err(conflict(format!("a source of {name} is not complete; repeat this once it is")));
+        loop {
+            match boundary::find(pipelines, source, deadline.saturating_duration_since(Instant::now())).await {
+                Ok(_) | Err(NoBoundary::NoWriter) => break,
+                // A source halts while it gets other columns.
+                Err(NoBoundary::Halted(writer)) if !writer.is_paused && Instant::now() < deadline => {
+                    tokio::time::sleep(HALTED_INTERVAL).await;
+                }
+                Err(_) => return Err(conflict(format!("a source of {name} is not complete; repeat this once it is"))),
+            }
         }
     }
     let caught_up = read_your_writes::wait_for_pipeline(pipelines, entry.statement.number, CATCH_UP_TIMEOUT).await;
     caught_up.map_err(|reason| conflict(format!("{name} is behind ({reason}); repeat this once it has caught up")))
 }
 
-fn keyed_topic<'a>(pipelines: &Pipelines, image: &'a std::sync::Arc<Image>, sink: &str) -> Option<&'a Topic> {
+fn keyed_topic<'a>(pipelines: &Pipelines, image: &'a Arc<Image>, sink: &str) -> Option<&'a Topic> {
     let connector = image.connector(sink).filter(|it| !super::is_source(pipelines, it) && has_own_topic(image, it))?;
     let catalog = pipelines.catalog(image);
     catalog.find(sink).ok()?.definition().filter(|it| !it.physical_columns().1.is_empty())?;
