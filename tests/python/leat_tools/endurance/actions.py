@@ -22,6 +22,7 @@ class Actions:
     def __init__(self, brokers: Brokers, store: Proxy, database: Database, seed: int, report: Callable[[str], None]) -> None:
         self.brokers, self.store, self.database, self.rng, self.report = brokers, store, database, Random(seed), report
         self.pipelines: list[Reader] = []
+        self.replaced: list[Reader] = []
 
     def schedule(self, deadline: float) -> Iterator[Callable[[], None]]:
         """Each action occurs before any repeats, and at least once."""
@@ -105,7 +106,10 @@ class Actions:
         self._suspend(f"CONNECTOR {self.rng.choice(CONNECTORS)}")
 
     def replace_pipeline(self) -> None:
-        pipeline = self.rng.choice(self.pipelines)
+        """Once for each, since a pipeline keeps its earlier plans, up to a limit that is fixed."""
+        if not (remaining := [it for it in self.pipelines if it not in self.replaced]):
+            return
+        self.replaced.append(pipeline := self.rng.choice(remaining))
         self.report(f"replace {pipeline.topic}")
         retry(self.brokers.sql, f"CREATE OR REPLACE {pipeline.statement.replace(CONDITION, f'lane < {self.rng.randrange(LANES, 1000)}')}")
 

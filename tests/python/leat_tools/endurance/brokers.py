@@ -38,6 +38,7 @@ TURNOVER = {
     "metadata.log.segment.ms": 45_000, "metadata.max.retention.ms": RETENTION_S * 1000,
     "offsets.retention.minutes": RETENTION_S // 60, "remote.log.manager.task.interval.ms": 5000, "leat.remote.cache.bytes": 1 << 20,
     "leat.backup.retention.count": 5, "leat.balancer.delay.ms": 20_000, "leat.checkpoint.interval.bytes": 65_536,
+    "leat.schemas.bytes.max": 65_536,
 }
 SIZES = {"leat.shards": 2, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3, "leat.pipeline.flush.ms": 1000}
 

@@ -1,4 +1,4 @@
-"""Short-lived tenants, each with a user, ACLs, a topic, a producer, a group and a pipeline. No name is used twice,
+"""Short-lived tenants, each with a user, ACLs, a topic, a producer, a group, schemas and a pipeline. No name is used twice,
 so whatever the brokers keep of them accumulates. Their groups and transactional ids are left to expire."""
 
 import json
@@ -34,9 +34,18 @@ class Tenants(Workload):
         eventually(f"{name} uses its former password", lambda: self._access(name), "unauthenticated")
         retry(sql, f"DROP TABLE IF EXISTS {name}_max DELETE TOPIC")
         retry(sql, f"DROP STREAM IF EXISTS {name}")
+        self._use_schemas(name)
         retry(command, "topic", "delete", name, applied=("not exist",))
         retry(command, "acl", "remove", name, applied=("no ACL",))
         retry(command, "user", "remove", name, applied=("not exist",))
+
+    def _use_schemas(self, name: str) -> None:
+        """Soon the registry is full, and has to erase these."""
+        for number in range(3):
+            path, schema = f"/subjects/{name}{number}-value", {"type": "record", "name": f"{name}{number}", "fields": []}
+            retry(self.brokers.http, "POST", f"{path}/versions", {"schema": json.dumps(schema)})
+            for query in ("", "?permanent=true"):
+                retry(self.brokers.http, "DELETE", path + query, applied=("responds with 404",))
 
     def _produce(self, name: str) -> None:
         with self.clients:

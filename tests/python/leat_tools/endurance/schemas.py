@@ -3,6 +3,7 @@
 import io
 import json
 from collections import deque
+from random import Random
 from typing import Any
 
 import fastavro
@@ -12,6 +13,8 @@ from .workload import Workload, retry, send
 
 # A version is deleted only after its records have expired.
 RECORDS_PER_VERSION, VERSIONS = 10, 12
+# The registry cannot erase the schemas of a pipeline's topic, so they recur within the limit of one subject.
+SCHEMAS = 15
 
 
 class Evolving(Workload):
@@ -48,9 +51,12 @@ class Evolving(Workload):
         self.checked()
 
     def _evolve(self) -> None:
-        kind, default = self.rng.choice((("string", "text"), ("double", 0.5), (["null", "long"], None), ({"type": "array", "items": "int"}, [1])))
-        fields = [{"name": "id", "type": "long"}, {"name": "amount", "type": "long"}, {"name": f"f{self.end}", "type": kind, "default": default}]
-        self.schema = {"type": "record", "name": "Reading", "fields": self.rng.sample(fields, len(fields))}
+        rng = Random(number := self.end // RECORDS_PER_VERSION % SCHEMAS)
+        kind, default = rng.choice((("string", "text"), ("double", 0.5), (["null", "long"], None), ({"type": "array", "items": "int"}, [1])))
+        fields = [{"name": "id", "type": "long"}, {"name": "amount", "type": "long"}, {"name": f"f{number}", "type": kind, "default": default}]
+        self.schema = {"type": "record", "name": "Reading", "fields": rng.sample(fields, len(fields))}
+        # Another subject keeps its id while it is deleted here.
+        self._request("POST", f"/subjects/all-{self.name}/versions", {"schema": json.dumps(self.schema)})
         self.schema_id: int = self._request("POST", f"{self.subject}/versions", {"schema": json.dumps(self.schema)})["id"]
         self.versions.append(self.end // RECORDS_PER_VERSION + 1)
         if len(self.versions) > VERSIONS:
