@@ -84,6 +84,9 @@ fn transfers(round: i32, count: i32) -> Vec<ProducerRecord> {
     (0..count).map(transfer).collect()
 }
 
+/// On two cores, three clusters under load cannot keep up with it, and each query would wait for a growing backlog.
+static LOADED_CLUSTER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// Sends transfers until it is stopped.
 struct Load {
     stop: tokio::sync::watch::Sender<bool>,
@@ -149,6 +152,7 @@ async fn queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and
     if skip_unless_leat("queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and_rescaling") {
         return;
     }
+    let _turn = LOADED_CLUSTER.lock().await;
     let mut cluster = Cluster::start(3, &["leat.pipeline.base.bytes=20000"]);
     let (mut sql, bootstrap) = (Sql::new(cluster.http_address(1)), cluster.bootstrap());
     sql.execute(&format!("{TRANSFERS}{BALANCES}{}", sums_view(2))).await.expect("two views");
@@ -188,6 +192,7 @@ async fn views_that_join_views_of_one_source_see_one_cut_of_it_through_failovers
     {
         return;
     }
+    let _turn = LOADED_CLUSTER.lock().await;
     let mut cluster = Cluster::start(3, &["leat.pipeline.base.bytes=20000"]);
     let (mut sql, bootstrap) = (Sql::new(cluster.http_address(1)), cluster.bootstrap());
     let difference = |name: &str, partitions: i32, left: &str, right: &str| {
@@ -240,6 +245,7 @@ async fn views_with_temporal_filters_and_their_reader_have_the_same_current_time
     if skip_unless_leat("views_with_temporal_filters_and_their_reader_have_the_same_current_time") {
         return;
     }
+    let _turn = LOADED_CLUSTER.lock().await;
     let mut cluster = Cluster::start(3, &[]);
     let (mut sql, bootstrap) = (Sql::new(cluster.http_address(1)), cluster.bootstrap());
     let producer = Producer::builder().bootstrap(&bootstrap).build().await.expect("a producer");
