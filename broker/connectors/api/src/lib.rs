@@ -15,6 +15,6 @@ pub use driver::{Column, Context, Direction, Driver, Reporter, Sink, Source, Tab
 pub use error::{Error, Result};
 pub use leat_connector_descriptors::{self as descriptors, Descriptor, Role};
 pub use options::Options;
-pub use sink::{Change, Position, SinkInput};
+pub use sink::{Change, FirstRow, Position, SinkInput};
 pub use source::{Record, SourceOutput};
 pub use stream::{Stream, Verification};

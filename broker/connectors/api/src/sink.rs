@@ -1,5 +1,6 @@
 //! What a sink reads.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -33,6 +34,14 @@ pub struct Change {
     pub value: Option<Bytes>,
 }
 
+/// An upsert that follows no other row of its key.
+#[derive(Debug, Clone, Copy)]
+pub struct FirstRow {
+    pub position: Position,
+    /// The offset of the deletion that it follows. Only the driver knows whether that has reached the target.
+    pub deletion: Option<i64>,
+}
+
 /// Reads the topic of a sink, at first from the positions that were last stored in the cluster.
 #[async_trait(?Send)]
 pub trait SinkInput {
@@ -52,8 +61,9 @@ pub trait SinkInput {
     async fn seek(&mut self, positions: &[Position]) -> Result<bool>;
 
     /// Continues at the start. Up to the positions that the target has `applied`, it omits the keys that end deleted,
-    /// because a row that the target has for one is somebody else's. Only a deletion that was rejected is repeated.
-    async fn replay(&mut self, applied: &[Position]) -> Result<()>;
+    /// because a row that the target has for one is somebody else's. Only a deletion is repeated that was rejected, or
+    /// whose partition and offset are among the `waiting` ones.
+    async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>) -> Result<()>;
 
     /// Waits for at least one change. The changes of a key are in order, and their size is bounded.
     /// Records that cannot be decoded are rejected. Cancellation safe.
@@ -62,15 +72,20 @@ pub trait SinkInput {
     /// Whether all records have been returned that existed at the start, or at the last seek.
     fn has_caught_up(&self) -> bool;
 
-    /// Whether the changes so far end within a cut of the pipeline that writes them. Only for a table sink.
-    fn is_within_cut(&self) -> bool;
+    /// If the changes so far end within a cut of the pipeline that writes them, its end offset in each partition. Only for
+    /// a table sink.
+    fn cut_ends(&self) -> Option<&[i64]>;
+
+    fn is_within_cut(&self) -> bool {
+        self.cut_ends().is_some()
+    }
 
     /// Commits records with their reasons to the rejected topic, unless a predecessor has.
     async fn reject(&mut self, changes: &[(&Change, String)]) -> Result<()>;
 
-    /// Those of the changes last returned whose keys are known to have had no row before, or none since a deletion
-    /// that was acknowledged and not rejected. The first call reads each of their partitions from the start.
-    async fn first_of_their_keys(&mut self, changes: &[Change]) -> Result<Vec<Position>>;
+    /// Those of the changes last returned whose keys are known to have had no row before, or none since a deletion that was
+    /// not rejected. The first call reads each of their partitions from the start.
+    async fn first_of_their_keys(&mut self, changes: &[Change]) -> Result<Vec<FirstRow>>;
 
     /// These changes, and those before them, need no more delivery. This is stored within a second.
     fn acknowledge(&mut self, changes: &[Change]);

@@ -1,6 +1,8 @@
 //! Decides where in its topic a sink starts. The table knows best; if it disagrees with the topic,
 //! only `RESYNC` continues.
 
+use std::collections::BTreeSet;
+
 use leat_connector_api::{Context, Error, Position, Result, SinkInput, Table};
 
 use crate::catalog::Catalog;
@@ -77,7 +79,7 @@ pub(crate) async fn seek(
             "the Iceberg table is ahead of the sink's topic, as after a restore, or a copy of this cluster writes to it",
         )),
         (true, true) if has_key && rollback.is_none() => {
-            input.replay(&positions).await.map(|()| (Vec::new(), Mode::Replay))
+            input.replay(&positions, &BTreeSet::new()).await.map(|()| (Vec::new(), Mode::Replay))
         }
         (true, _) if has_key => input.seek(&[]).await.map(|_| (Vec::new(), Mode::Replace)),
         (true, true) => Ok((positions, Mode::Correct)),

@@ -1,15 +1,16 @@
 //! Reads the committed records of a sink's topic. It never skips one without an error.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use leat_client::{ConsumerRecord, Start, TopicPartition};
-use leat_connector_api::{Change, Error, Position, Reporter, Result, SinkInput, Table};
+use leat_connector_api::{Change, Error, FirstRow, Position, Reporter, Result, SinkInput, Table};
 use leat_metadata::SQL_REVISION_LEVEL;
 use leat_sql_runtime::account::Reservation;
+use leat_sql_runtime::boundary::Ends;
 use leat_sql_runtime::connectors::evolution::{Evolution, Outcome};
 use leat_state::Backend;
 
@@ -48,8 +49,8 @@ pub(super) struct Input<'a> {
     unread_ends: Vec<(TopicPartition, i64)>,
     cuts: Option<Cuts<'a>>,
     omits_undone_deletions: bool,
-    /// Whether `changes` and `unread_ends` lead to a boundary.
-    is_reading_cut: bool,
+    /// The boundary to which `changes` and `unread_ends` lead.
+    cut_ends: Option<Ends>,
     /// The last change of each partition that was returned and not acknowledged, and the number of all those.
     returned: (Vec<Position>, u64),
     has_caught_up: bool,
@@ -91,7 +92,7 @@ impl<'a> Input<'a> {
             unread_ends: Vec::new(),
             cuts: applies_cuts.then(|| Cuts::new(task, progress, table.id)),
             omits_undone_deletions: shares_rows && !table.primary_key.is_empty(),
-            is_reading_cut: false,
+            cut_ends: None,
             returned: (Vec::new(), 0),
             has_caught_up: false,
             writer_id: None,
@@ -189,9 +190,8 @@ impl<'a> Input<'a> {
         }
         if let Some(cuts) = self.cuts.as_mut().filter(|_| !self.records.is_empty()) {
             if !cuts.is_started() {
-                let ends = cuts.start().await;
-                self.is_reading_cut = ends.is_some();
-                if let Some(ends) = ends {
+                self.cut_ends = cuts.start().await.cloned();
+                if let Some(ends) = &self.cut_ends {
                     self.unread_ends = progress.topic.partitions().into_iter().zip(ends.iter().copied()).collect();
                 }
             }
@@ -216,9 +216,6 @@ impl<'a> Input<'a> {
         for mut record in std::mem::take(&mut self.records) {
             let (delivery, repair) = self.writers.as_mut().map(|it| it.take(&record)).unwrap_or_default();
             if let Some(repair) = repair {
-                if record.value.is_none() && repair.value.is_some() {
-                    self.written_keys.note_skipped(self.task, undecoded(&record).position)?;
-                }
                 progress.queue(repair);
             }
             match delivery {
@@ -345,8 +342,7 @@ impl SinkInput for Input<'_> {
         self.cuts.iter_mut().for_each(Cuts::clear);
         self.writers.iter_mut().for_each(Writers::clear);
         self.written_keys = WrittenKeys::default();
-        self.written_keys.note_applied(positions);
-        (self.is_reading_cut, self.returned) = (false, (Vec::new(), 0));
+        (self.cut_ends, self.returned) = (None, (Vec::new(), 0));
         consumer.assign(&partitions).await.map_err(unavailable)?;
         consumer.seek_many(&starts).await.map_err(unavailable)?;
         self.records.clear();
@@ -359,7 +355,7 @@ impl SinkInput for Input<'_> {
         Ok(true)
     }
 
-    async fn replay(&mut self, applied: &[Position]) -> Result<()> {
+    async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>) -> Result<()> {
         let [mut deleted, mut refused] = [(); 2].map(|()| KeySet::new(self.task.pipelines.backend.clone()));
         self.rejections.update(self.task, &self.progress.rejected_topic).await?;
         for position in applied {
@@ -368,7 +364,8 @@ impl SinkInput for Input<'_> {
                     if self.decoder.is_misplaced(&record, self.progress.topic.partition_count) {
                         return Ok(());
                     }
-                    let is_refused = self.rejections.contains(undecoded(&record).position)?;
+                    let is_refused = waiting.contains(&(record.partition, record.offset))
+                        || self.rejections.contains(undecoded(&record).position)?;
                     let Some(key) = &record.key else { return Ok(()) };
                     if is_refused || refused.contains(key)? {
                         refused.set(key, is_refused)?;
@@ -378,15 +375,10 @@ impl SinkInput for Input<'_> {
             scan.await?;
         }
         self.replayed = Some(Replay { applied: applied.to_vec(), deleted, refused });
-        self.seek(&[]).await?;
-        self.written_keys.note_applied(applied);
-        Ok(())
+        self.seek(&[]).await.map(drop)
     }
 
     async fn next(&mut self, count_max: usize) -> Result<Vec<Change>> {
-        if !self.is_within_cut() {
-            self.written_keys.note_applied(&self.progress.state.borrow().delivered);
-        }
         while self.returnable_count() == 0 {
             self.fill().await?;
         }
@@ -402,9 +394,9 @@ impl SinkInput for Input<'_> {
         Ok(changes)
     }
 
-    fn is_within_cut(&self) -> bool {
+    fn cut_ends(&self) -> Option<&[i64]> {
         // The last change is kept back until the end is reached.
-        self.is_reading_cut && !self.changes.is_empty()
+        self.cut_ends.as_deref().filter(|_| !self.changes.is_empty())
     }
 
     fn has_caught_up(&self) -> bool {
@@ -420,8 +412,8 @@ impl SinkInput for Input<'_> {
         Ok(())
     }
 
-    async fn first_of_their_keys(&mut self, changes: &[Change]) -> Result<Vec<Position>> {
-        self.written_keys.first_changes(self.task, self.progress, &mut self.rejections, changes).await
+    async fn first_of_their_keys(&mut self, changes: &[Change]) -> Result<Vec<FirstRow>> {
+        self.written_keys.first_rows(self.task, self.progress, &mut self.rejections, changes).await
     }
 
     fn acknowledge(&mut self, changes: &[Change]) {

@@ -25,7 +25,7 @@ pub(super) struct Reinsertions {
 
 struct Lookahead {
     next_offset: i64,
-    /// The keys whose last record is a row.
+    /// The keys that have a row, with the offset of their last one, in big-endian order.
     rows: KeySet,
 }
 
@@ -55,7 +55,8 @@ impl Reinsertions {
             let lookahead = self.lookaheads.entry(*partition).or_insert_with(new);
             let group = GroupId { topic_id: progress.topic.id, partition: *partition };
             lookahead.read(task, group, ends.get(*partition as usize).copied().unwrap_or(0)).await?;
-            if rows.contains(&(partition, key)) || lookahead.rows.contains(key)? {
+            let is_later = |row: Vec<u8>| row[..] > offset.to_be_bytes()[..];
+            if rows.contains(&(partition, key)) || lookahead.rows.value(key)?.is_some_and(is_later) {
                 undone.insert((*partition, *offset));
             }
         }
@@ -71,8 +72,11 @@ impl Lookahead {
             for batch in batches {
                 for record in records::records(&batch, BATCH_BYTES_MAX).map_err(unavailable)? {
                     let record = record.map_err(unavailable)?;
-                    if (self.next_offset..end).contains(&record.offset) && !is_repair(&record.headers) {
-                        record.key.map_or(Ok(()), |key| self.rows.set(&key, record.value.is_some()))?;
+                    if let (Some(key), Some(_)) = (&record.key, &record.value)
+                        && (self.next_offset..end).contains(&record.offset)
+                        && !is_repair(&record.headers)
+                    {
+                        self.rows.set_value(key, Some(&record.offset.to_be_bytes()))?;
                     }
                 }
             }

@@ -1,91 +1,122 @@
-//! The keys for which a sink may have a row in its target. The hold keeps compaction from removing the last record of a key
-//! that precedes the sink's position.
+//! The keys for which a sink may have a row in its target, derived from its topic. The hold keeps compaction from removing
+//! the last record of a key that precedes the sink's position.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use leat_connector_api::{Change, Position, Result};
-use prost::Message as _;
+use leat_client::ConsumerRecord;
+use leat_connector_api::{Change, FirstRow, Position, Result};
+use leat_sql_runtime::connectors::{IF_WRITTEN_HEADER, header_number};
+use leat_storage::GroupId;
+use prost::Message;
 
-use super::progress::{Progress, next_offset, set_position};
+use super::progress::Progress;
 use super::rejections::RejectionIndex;
 use super::rows::undecoded;
+use super::writers::REPAIRS_HEADER;
 use crate::clients::unavailable;
 use crate::key_set::KeySet;
+use crate::state::unreadable;
 use crate::task::Task;
 
 #[derive(Default)]
 pub(super) struct WrittenKeys {
-    /// By partition, an offset and the keys before it. A key that was deleted has the position of that deletion.
-    partitions: HashMap<i32, (i64, KeySet)>,
-    /// A later deletion may have been superseded before it reached the target.
-    applied: Vec<Position>,
-    /// The positions of the deletions that have left the row of another pipeline in the target.
-    skipped: Option<KeySet>,
+    partitions: HashMap<i32, Partition>,
+}
+
+struct Partition {
+    next_offset: i64,
+    /// The [`KeyHistory`] of each key that has had a row before `next_offset`.
+    keys: KeySet,
+    /// The offsets that a [repair](super::writers) with a row names. Such a deletion has left the row of another pipeline.
+    repaired: KeySet,
+    next_repair_offset: i64,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct KeyHistory {
+    /// Of its last record. A repair counts at the offset that it names.
+    #[prost(int64, tag = "1")]
+    last_offset: i64,
+    /// Absent if it has a row.
+    #[prost(message, optional, tag = "2")]
+    deletion: Option<Position>,
+}
+
+impl KeyHistory {
+    /// The history after a record.
+    fn after(previous: Option<KeyHistory>, record: &ConsumerRecord) -> Option<KeyHistory> {
+        let repairs: Option<i64> = header_number(&record.headers, REPAIRS_HEADER);
+        let last_offset = repairs.filter(|it| *it < record.offset).unwrap_or(record.offset);
+        if previous.is_some_and(|it| it.last_offset > last_offset) {
+            return previous;
+        }
+        if record.value.is_some() {
+            return Some(KeyHistory { last_offset, deletion: None });
+        }
+        // Those are not delivered after another deletion.
+        let needs_row = repairs.is_some() || record.header(IF_WRITTEN_HEADER).is_some();
+        let deletion = previous?.deletion.filter(|_| needs_row);
+        let position = Position { offset: last_offset, ..undecoded(record).position };
+        Some(KeyHistory { last_offset, deletion: deletion.or(Some(position)) })
+    }
 }
 
 impl WrittenKeys {
-    /// The target has applied the records up to these positions, which are not within a cut.
-    pub(super) fn note_applied(&mut self, positions: &[Position]) {
-        for &position in positions {
-            if position.offset >= next_offset(&self.applied, position.partition) {
-                set_position(&mut self.applied, position);
-            }
-        }
-    }
-
-    pub(super) fn note_skipped(&mut self, task: &Task, deletion: Position) -> Result<()> {
-        let skipped = self.skipped.get_or_insert_with(|| KeySet::new(task.pipelines.backend.clone()));
-        skipped.set(&deletion.encode_to_vec(), true)
-    }
-
     /// See [`leat_connector_api::SinkInput::first_of_their_keys`].
-    pub(super) async fn first_changes(
+    pub(super) async fn first_rows(
         &mut self,
         task: &Task,
         Progress { topic, rejected_topic, consumer, .. }: &Progress<'_>,
         rejections: &mut RejectionIndex,
         changes: &[Change],
-    ) -> Result<Vec<Position>> {
-        let (mut wanted, mut first) = (BTreeMap::<i32, BTreeMap<i64, Position>>::new(), Vec::new());
-        for &Change { position, .. } in changes {
-            wanted.entry(position.partition).or_default().insert(position.offset, position);
+    ) -> Result<Vec<FirstRow>> {
+        let (mut wanted, mut first) = (BTreeMap::<i32, BTreeSet<i64>>::new(), Vec::new());
+        for change in changes.iter().filter(|it| it.value.is_some()) {
+            wanted.entry(change.position.partition).or_default().insert(change.position.offset);
         }
         rejections.update(task, rejected_topic).await?;
-        for (partition, positions) in wanted {
-            let applied = next_offset(&self.applied, partition);
-            let new = || (0, KeySet::new(task.pipelines.backend.clone()));
-            let (next, keys) = self.partitions.entry(partition).or_insert_with(new);
-            let end = positions.last_key_value().map_or(0, |(offset, _)| offset + 1);
-            let scan = task.scan(topic.partition(partition), *next..end, |record| {
+        for (index, offsets) in wanted {
+            let Partition { next_offset, keys, repaired, next_repair_offset } =
+                self.partitions.entry(index).or_insert_with(|| {
+                    let [keys, repaired] = [(); 2].map(|()| KeySet::new(task.pipelines.backend.clone()));
+                    Partition { next_offset: 0, keys, repaired, next_repair_offset: 0 }
+                });
+            let (end, mut after_deletions) = (offsets.last().map_or(0, |offset| offset + 1), Vec::new());
+            let scan = task.scan(topic.partition(index), *next_offset..end, |record| {
                 let Some(key) = &record.key else { return Ok(()) };
-                if record.value.is_none() {
-                    if keys.contains(key)? {
-                        keys.set_value(key, Some(&undecoded(&record).position.encode_to_vec()))?;
+                let previous =
+                    keys.value(key)?.map(|it| KeyHistory::decode(&it[..])).transpose().map_err(unreadable)?;
+                if offsets.contains(&record.offset) {
+                    let position = undecoded(&record).position;
+                    match previous {
+                        None => first.push(FirstRow { position, deletion: None }),
+                        Some(KeyHistory { last_offset, deletion }) => {
+                            after_deletions.extend(deletion.map(|deletion| (position, deletion, last_offset)));
+                        }
                     }
-                    return Ok(());
                 }
-                if let Some(position) = positions.get(&record.offset) {
-                    let has_row = match keys.value(key)? {
-                        None => false,
-                        Some(value) => match Position::decode(&value[..]).ok().filter(|_| !value.is_empty()) {
-                            Some(deletion) => {
-                                deletion.offset >= applied
-                                    || rejections.contains(deletion)?
-                                    || self.skipped.as_mut().map_or(Ok(false), |it| it.contains(&value))?
-                            }
-                            None => true,
-                        },
-                    };
-                    first.extend((!has_row).then_some(*position));
-                }
-                keys.set(key, true)
+                KeyHistory::after(previous, &record).map_or(Ok(()), |it| keys.set_value(key, Some(&it.encode_to_vec())))
             });
             scan.await?;
-            *next = end.max(*next);
+            *next_offset = end.max(*next_offset);
+            let Some((earliest, ..)) = after_deletions.first() else { continue };
+            // A repair is committed before the driver passes its deletion, but behind the backlog of that time.
+            let end = task.end_offset(GroupId { topic_id: topic.id, partition: index }).await?;
+            let scan = task.scan(topic.partition(index), earliest.offset.max(*next_repair_offset)..end, |record| {
+                let offset: Option<i64> = record.value.and(header_number(&record.headers, REPAIRS_HEADER));
+                offset.map_or(Ok(()), |it| repaired.set(&it.to_be_bytes(), true))
+            });
+            scan.await?;
+            *next_repair_offset = end;
+            for (position, deletion, last_offset) in after_deletions {
+                if !rejections.contains(deletion)? && !repaired.contains(&last_offset.to_be_bytes())? {
+                    first.push(FirstRow { position, deletion: Some(deletion.offset) });
+                }
+            }
         }
         // Retention may have deleted an earlier row.
         let log_starts = consumer.beginning_offsets(&topic.partitions()).await.map_err(unavailable)?;
-        first.retain(|it| log_starts.get(&topic.partition(it.partition)) == Some(&0));
+        first.retain(|it| log_starts.get(&topic.partition(it.position.partition)) == Some(&0));
         Ok(first)
     }
 }

@@ -9,7 +9,8 @@ use leat_connector_api::{Change, Position, Result, SinkInput};
 use ring::digest::{SHA256, digest};
 use tokio::time::timeout;
 
-use super::offsets::has_reached;
+use super::applied::{Applied, PartialCut};
+use super::offsets::{advance_to, has_reached};
 use super::target_table::{Target, id};
 use crate::postgres::client::Client;
 
@@ -28,6 +29,7 @@ pub(super) struct ForeignRows {
     pub(super) keys: BTreeSet<u64>,
     /// Up to these, a replay may lack the earlier records of a key, whose rows the sink has written.
     pub(super) replayed: Vec<Position>,
+    pub(super) applied: Applied,
     pub(super) is_changed: bool,
     /// This run has started with a replay, which repeats the deletions that were refused.
     pub(super) repeats_deletions: bool,
@@ -40,19 +42,14 @@ fn hash(change: &Change) -> Option<u64> {
 }
 
 impl ForeignRows {
-    pub(super) fn new(keys: BTreeSet<u64>, replayed: Vec<Position>) -> ForeignRows {
-        ForeignRows { keys, replayed, ..ForeignRows::default() }
+    pub(super) fn new(keys: BTreeSet<u64>, replayed: Vec<Position>, partial_cuts: Vec<PartialCut>) -> ForeignRows {
+        ForeignRows { keys, replayed, applied: Applied::new(partial_cuts), ..ForeignRows::default() }
     }
 
     /// For a sink that has written up to `written`, and continues after `positions`.
     pub(super) fn rewind(&mut self, written: &[Position], positions: &[Position]) {
-        for &position in written.iter().filter(|it| !has_reached(positions, it.partition, it.offset)) {
-            if !has_reached(&self.replayed, position.partition, position.offset) {
-                self.replayed.retain(|it| it.partition != position.partition);
-                self.replayed.push(position);
-                self.is_changed = true;
-            }
-        }
+        let ahead = written.iter().filter(|it| !has_reached(positions, it.partition, it.offset));
+        self.is_changed |= advance_to(&mut self.replayed, &Vec::from_iter(ahead.copied()));
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -99,9 +96,12 @@ impl ForeignRows {
         has_reached(&self.replayed, change.position.partition, change.position.offset)
     }
 
-    /// Whether a change is an upsert that may be the first for a row of others.
+    /// Whether a change is an upsert that may be the first for a row of others, and that no earlier run has tried.
     fn is_undecided(&self, change: &Change) -> bool {
-        change.value.is_some() && !self.is_replayed(change) && hash(change).is_some_and(|key| !self.keys.contains(&key))
+        change.value.is_some()
+            && !self.is_replayed(change)
+            && !self.applied.has_tried(change)
+            && hash(change).is_some_and(|key| !self.keys.contains(&key))
     }
 
     /// Adds the keys of the `refused` changes of the current batch, unless the sink has written their rows before.
@@ -130,7 +130,9 @@ impl ForeignRows {
                 while self.first_changes.is_none() {
                     match timeout(PING_INTERVAL, &mut lookup).await {
                         Ok(first) => {
-                            self.first_changes = Some(first?.iter().map(|it| (it.partition, it.offset)).collect())
+                            let first = first?.into_iter().filter(|it| self.applied.has_no_row_before(it));
+                            self.first_changes =
+                                Some(first.map(|it| (it.position.partition, it.position.offset)).collect())
                         }
                         Err(_) => drop(client.simple_query("SELECT").await?),
                     }

@@ -1,6 +1,7 @@
 //! The PostgreSQL sink. Each transaction writes rows and their position in the topic, so a change is
 //! applied exactly once whatever fails, and the database decides where the sink continues.
 
+mod applied;
 mod binding;
 mod files;
 mod foreign_rows;

@@ -64,8 +64,7 @@ pub(super) struct Lead {
 }
 
 impl Lead {
-    pub(super) fn has_applied(&self, change: &Change) -> bool {
-        let Position { partition, offset, .. } = change.position;
+    pub(super) fn has_applied(&self, (partition, offset): (i32, i64)) -> bool {
         has_reached(&self.positions, partition, offset) && !self.waiting.contains(&(partition, offset))
     }
 
@@ -84,6 +83,14 @@ impl Lead {
 
 pub(super) fn has_reached(positions: &[Position], partition: i32, offset: i64) -> bool {
     positions.iter().any(|it| it.partition == partition && it.offset >= offset)
+}
+
+/// Moves the positions forward to the others, and returns whether that has changed any.
+pub(super) fn advance_to(positions: &mut Vec<Position>, others: &[Position]) -> bool {
+    let ahead = Vec::from_iter(others.iter().filter(|it| !has_reached(positions, it.partition, it.offset)));
+    positions.retain(|it| ahead.iter().all(|other| other.partition != it.partition));
+    positions.extend(ahead.iter().copied());
+    !ahead.is_empty()
 }
 
 fn encode(positions: &[Position]) -> String {
@@ -186,15 +193,13 @@ impl Offsets {
     pub(super) async fn foreign_rows(&self, client: &mut Client) -> Result<ForeignRows> {
         let sql = format!("SELECT positions, files FROM {} WHERE id = $1", self.name);
         let row = client.query(&sql, &[&self.foreign_rows_id]).await?.pop().unwrap_or_default();
-        Ok(ForeignRows::new(
-            serde_json::from_str(row.text(1)).unwrap_or_default(),
-            decode(row.text(0)).unwrap_or_default(),
-        ))
+        let (keys, partial_cuts) = serde_json::from_str(row.text(1)).unwrap_or_default();
+        Ok(ForeignRows::new(keys, decode(row.text(0)).unwrap_or_default(), partial_cuts))
     }
 
     pub(super) async fn set_foreign_rows(&self, client: &mut Client, rows: &ForeignRows) -> Result<()> {
-        let keys = serde_json::to_string(&rows.keys).unwrap_or_default();
-        self.set_further_row(client, &self.foreign_rows_id, &rows.replayed, &keys).await
+        let lists = serde_json::to_string(&(&rows.keys, &rows.applied.partial_cuts)).unwrap_or_default();
+        self.set_further_row(client, &self.foreign_rows_id, &rows.replayed, &lists).await
     }
 
     /// The column `files` gets the list. Such a row is emptied and not deleted, which needs no further privilege.

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::files::{self, FileChange};
 use super::foreign_rows::{FOREIGN_ROWS_MAX, ForeignRows};
-use super::offsets::{Checkpoint, Lead, Offsets};
+use super::offsets::{Checkpoint, Lead, Offsets, advance_to};
 use super::pool::Session;
 use super::target_table::{Target, id};
 use crate::postgres::client::TIMEOUT;
@@ -216,7 +216,7 @@ impl Writer<'_> {
         progress.reached.advance(changes);
         self.target.drop_superseded(&mut self.waiting, changes);
         self.target.drop_superseded(&mut progress.deferred, changes);
-        let is_new = |change: &&Change| !progress.lead.has_applied(change);
+        let is_new = |change: &&Change| !progress.lead.has_applied(id(change));
         let new = changes.iter().any(|it| !is_new(&it)).then(|| Vec::from_iter(changes.iter().filter(is_new).cloned()));
         self.apply(input, progress, new.as_deref().unwrap_or(changes), Pass::First).await
     }
@@ -226,6 +226,14 @@ impl Writer<'_> {
         self.apply(input, progress, &waiting, Pass::Retry).await
     }
 
+    /// In the open transaction.
+    async fn store_position(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
+        progress.reached.writer_id = input.writer_id().await;
+        self.offsets.replace(self.session.client().await?, Some(&progress.stored), &progress.reached).await?;
+        progress.stored.clone_from(&progress.reached);
+        Ok(())
+    }
+
     async fn apply(
         &mut self,
         input: &mut dyn SinkInput,
@@ -233,10 +241,8 @@ impl Writer<'_> {
         batch: &[Change],
         pass: Pass,
     ) -> Result<()> {
-        progress.reached.writer_id = input.writer_id().await;
+        self.store_position(input, progress).await?;
         let client = self.session.client().await?;
-        self.offsets.replace(client, Some(&progress.stored), &progress.reached).await?;
-        progress.stored.clone_from(&progress.reached);
         let mut own = match pass {
             Pass::First => progress.foreign_rows.filter(batch, (&self.target, client), input).await?,
             Pass::Retry | Pass::Last => None,
@@ -320,7 +326,10 @@ impl Writer<'_> {
         if progress.lead.update(&progress.reached.positions, waiting) || had_lead {
             self.offsets.set_lead(client, &progress.lead).await?;
         }
-        if std::mem::take(&mut progress.foreign_rows.is_changed) {
+        let ForeignRows { applied, is_changed, .. } = &mut progress.foreign_rows;
+        if applied.advance(&progress.reached.positions, &progress.lead.waiting, input.cut_ends())
+            | std::mem::take(is_changed)
+        {
             self.offsets.set_foreign_rows(client, &progress.foreign_rows).await?;
         }
         client.simple_query("COMMIT").await?;
@@ -338,7 +347,7 @@ impl Writer<'_> {
         let stored_files = self.offsets.files(self.session.client().await?).await?;
         let mut lead = self.offsets.lead(self.session.client().await?).await?;
         let mut foreign_rows = self.offsets.foreign_rows(self.session.client().await?).await?;
-        let written = stored.as_ref().map_or_else(|| input.positions(), |it| it.positions.clone());
+        let mut written = stored.as_ref().map_or_else(|| input.positions(), |it| it.positions.clone());
         // A seek can take a while.
         self.session.release();
         if stored.as_ref().is_some_and(|stored| stored.resync_id > self.table.resync_id) {
@@ -364,20 +373,25 @@ impl Writer<'_> {
         if let Some(stored_files) = stored_files.as_ref().filter(|_| !needs_replay && has_written) {
             needs_replay = self.check_truncation(stored_files).await?;
         }
-        if needs_replay {
-            input.replay(&std::mem::take(&mut positions)).await?;
-        }
-        foreign_rows.rewind(&written, &positions);
-        foreign_rows.repeats_deletions = needs_replay;
         // It continues a checkpoint of this cluster, in this table.
         let is_continued = |it: &Checkpoint| {
             (&*it.cluster_id, it.target_oid, &it.positions)
                 == (self.cx.cluster_id, self.target.relation.oid, &positions)
         };
-        let drops_lead = !lead.positions.is_empty() && (needs_replay || !stored.as_ref().is_some_and(is_continued));
+        let is_continued = !is_lost && stored.as_ref().is_some_and(is_continued);
+        foreign_rows.applied.start(&positions, is_continued.then_some(&lead));
+        let drops_lead = !lead.positions.is_empty() && (needs_replay || !is_continued);
+        if needs_replay {
+            let Lead { positions: applied, waiting } = foreign_rows.applied.changes();
+            input.replay(applied, waiting).await?;
+            positions.clear();
+        }
         if drops_lead {
+            advance_to(&mut written, &lead.positions);
             lead = Lead::default();
         }
+        foreign_rows.rewind(&written, &positions);
+        foreign_rows.repeats_deletions = needs_replay;
         let (cluster_id, target_oid) = (self.cx.cluster_id.to_owned(), self.target.relation.oid);
         let writer_id = stored.as_ref().map(|it| it.writer_id).filter(|id| !input.is_foreign(*id)).unwrap_or(0);
         let mut progress = Progress::new(
@@ -531,7 +545,9 @@ impl Writer<'_> {
                 input.acknowledge_all();
             }
         }
-        Ok(())
+        // A successor must not read the last records that the replay has omitted.
+        advance_to(&mut progress.reached.positions, &progress.foreign_rows.applied.changes().positions);
+        self.store_position(input, progress).await
     }
 
     /// False if the sink has no permission to read the table.

@@ -1,0 +1,126 @@
+"""Whose row it is after the sink has read a deletion of its key, whatever waits, restarts or is replayed in between."""
+
+from .own_rows import copied, sink
+from .postgres_source import Source
+from .rig import Rig
+
+NAMES = """
+    CREATE TABLE names (v text PRIMARY KEY); INSERT INTO names VALUES ('a'), ('b'), ('mine');
+    ALTER TABLE o ADD CHECK (length(v) < 5), ADD FOREIGN KEY (v) REFERENCES names"""
+
+
+def test_smoke_a_key_that_was_deleted_while_a_row_waits_is_free_for_a_protected_row(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    db.execute(f"{NAMES}; INSERT INTO t VALUES (3, 'a'), (4, 'late')")
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(3,)])
+    db.execute("DELETE FROM t WHERE id < 4")
+    db.wait_rows("TABLE o", [])
+    db.execute("INSERT INTO o VALUES (1, 'mine'), (2, 'mine'), (3, 'mine')")
+    for key, resume in (1, ""), (2, "RESUME o"), (3, "RESUME o RESYNC"):
+        if resume:
+            leat.sql("PAUSE o")
+        db.execute(f"INSERT INTO t VALUES ({key}, 'too long'), ({key + 10}, 'a')")
+        if resume:
+            leat.wait_rows(f"SELECT v FROM o WHERE id = {key}", [("too long",)])
+            leat.sql(resume)
+        db.wait_rows(f"SELECT v FROM o WHERE id = {key + 10}", [("a",)])
+    db.execute("DELETE FROM t WHERE id <> 4; INSERT INTO names VALUES ('late')")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "mine"), (2, "mine"), (3, "mine"), (4, "late")])
+
+
+def test_a_resync_repeats_no_deletion_that_was_applied_while_a_row_waits(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    db.execute(f"{NAMES}; INSERT INTO t VALUES (3, 'late'); CREATE TABLE child (id int REFERENCES o)")
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("INSERT INTO child VALUES (2); DELETE FROM t WHERE id < 3; INSERT INTO t VALUES (4, 'a')")
+    db.wait_rows("SELECT id FROM o ORDER BY 1", [(2,), (4,)])
+    db.execute("INSERT INTO o VALUES (1, 'mine')")
+    for _ in range(2):
+        db.execute("DELETE FROM o WHERE id = 4")
+        leat.sql("RESUME o RESYNC")
+        db.wait_rows("TABLE o ORDER BY 1", [(1, "mine"), (2, "b"), (4, "a")])
+    db.execute("DELETE FROM child; INSERT INTO names VALUES ('late')")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "mine"), (3, "late"), (4, "a")])
+
+
+def test_smoke_a_restart_after_a_resync_repeats_no_deletion(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("DELETE FROM t WHERE id = 2")
+    db.wait_rows("TABLE o", [(1, "a")])
+    db.execute("DELETE FROM o; INSERT INTO o VALUES (2, 'mine')")
+    leat.sql("RESUME o RESYNC")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "a"), (2, "mine")])
+    leat.restart(1)
+    db.execute("UPDATE t SET v = 'c'")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "c"), (2, "mine")])
+
+
+def test_a_row_stays_the_sinks_if_a_waiting_row_has_superseded_its_deletion(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    db.execute(f"{NAMES}; CREATE TABLE child (id int REFERENCES o)")
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("INSERT INTO child VALUES (1); DELETE FROM t")
+    db.wait_rows("TABLE o", [(1, "a")])
+    db.execute("INSERT INTO t VALUES (1, 'late'), (3, 'a')")
+    db.wait_rows("SELECT id FROM o ORDER BY 1", [(1,), (3,)])
+    leat.restart(1)
+    db.execute("INSERT INTO t VALUES (4, 'a')")
+    db.wait_rows("SELECT count(*) FROM o", [(3,)])
+    db.execute("DELETE FROM child; DELETE FROM t")
+    db.wait_rows("TABLE o", [])
+
+
+def test_a_row_stays_the_sinks_after_a_skipped_deletion_and_a_kill(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.add("t")
+    source.add("u")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, v text CHECK (length(v) < 5))")
+    leat.sql(sink("o", "o", ", 'sink.buffer-flush.max-rows'='1', 'partitions'='1'"))
+    leat.sql("INSERT INTO o SELECT * FROM t; INSERT INTO o SELECT * FROM u")
+    db.execute("INSERT INTO t VALUES (3, 'a'); INSERT INTO u VALUES (4, 'a')")
+    db.wait_rows("SELECT count(*) FROM o", [(4,)])
+    leat.sql("PAUSE o")
+    for change, key in ("DELETE FROM t WHERE id = 1", 5), ("SELECT", 6), ("SELECT", 7):
+        db.execute(f"{change}; INSERT INTO t VALUES ({key}, 'a')")
+        leat.wait_rows(f"SELECT id FROM o WHERE id = {key}", [(key,)])
+    db.execute("UPDATE u SET v = 'too long' WHERE id = 1")
+    leat.wait_rows("SELECT v FROM o WHERE id = 1", [("too long",)])
+    # The sink stops between the deletion and the refused update.
+    with db.connect(autocommit=False) as holder:
+        holder.execute("INSERT INTO o VALUES (7, 'held')")
+        leat.sql("RESUME o")
+        db.wait_rows("SELECT count(*) FROM o", [(6,)])
+        leat.kill(1)
+        holder.rollback()
+    leat.start(1)
+    db.wait_rows("SELECT count(*) FROM o", [(7,)])
+    db.execute("DELETE FROM t; DELETE FROM u")
+    db.wait_rows("TABLE o", [])
+
+
+def test_a_cut_that_is_committed_in_parts_frees_only_the_keys_that_it_omits(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, v text, filler text", "VALUES (1, 'a', ''), (2, 'a', '')")
+    source.read("t")
+    db.execute(f"CREATE TABLE o (LIKE t INCLUDING INDEXES); {NAMES}")
+    leat.sql(sink("o", "o", ", 'sink.buffer-flush.max-rows'='10', 'partitions'='1'") + "INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    # More than 8 MiB wait between the deletion of row 1 and its new row.
+    db.execute("""
+        DELETE FROM t; INSERT INTO t SELECT n, 'late', repeat('x', 200000) FROM generate_series(100, 169) n;
+        INSERT INTO t VALUES (1, 'too long', '')""")
+    db.wait_rows("SELECT id FROM o", [(1,)])
+    assert not leat.consume("o-rejected")
+    leat.sql("PAUSE o")
+    db.execute("INSERT INTO o VALUES (2, 'mine'); INSERT INTO t VALUES (2, 'too long', '')")
+    leat.wait_rows("SELECT v FROM o WHERE id = 2", [("too long",)])
+    db.execute("INSERT INTO names VALUES ('late')")
+    leat.sql("RESUME o")
+    db.wait_rows("SELECT count(*) FROM o", [(72,)])
+    db.execute("DELETE FROM t")
+    db.wait_rows("SELECT id, v FROM o", [(2, "mine")])
