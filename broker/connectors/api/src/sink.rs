@@ -55,14 +55,18 @@ pub trait SinkInput {
     /// Whether a writer id is that of another cluster, whose positions can denote other records. False for 0.
     fn is_foreign(&self, writer_id: u64) -> bool;
 
+    /// Whether these records are in the topic's history, as they may not be after a restore.
+    async fn are_in_history(&self, positions: &[Position]) -> Result<bool>;
+
     /// Continues after these records, and at the start of the other partitions. Returns false, and
     /// changes nothing, if one is not in the topic's history, as after a restore. Fails if records
     /// after one have been deleted.
     async fn seek(&mut self, positions: &[Position]) -> Result<bool>;
 
-    /// Continues at the start. Up to the positions that the target has `applied`, it omits the keys that end deleted,
-    /// because a row that the target has for one is somebody else's. Only a deletion is repeated that was rejected, or
-    /// whose partition and offset are among the `waiting` ones.
+    /// Continues at the start. Up to the positions that the target has `applied`, it omits each key's records through its
+    /// last deletion, because a row that the target has for the key is a later one, or somebody else's. Only a deletion
+    /// that ends a key's records is repeated if it was rejected, or if its partition and offset are among the `waiting` ones.
+    /// Once it has caught up, the driver stores positions that are not before `applied`.
     async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>) -> Result<()>;
 
     /// Waits for at least one change. The changes of a key are in order, and their size is bounded.

@@ -97,8 +97,10 @@ impl Checkpoint {
         runs.filter_map(<[Change]>::last).for_each(|last| self.set(last.position));
     }
 
+    /// A replay does not move it back, so no successor reads the deletions that it has omitted.
     fn set(&mut self, Position { partition, offset, leader_epoch }: Position) {
         match self.offsets.binary_search_by_key(&partition, |it| it.0) {
+            Ok(index) if self.offsets[index].1 > offset => {}
             Ok(index) => self.offsets[index] = (partition, offset, leader_epoch),
             Err(index) => self.offsets.insert(index, (partition, offset, leader_epoch)),
         }

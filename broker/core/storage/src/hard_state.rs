@@ -161,12 +161,15 @@ impl HardStateStore {
         let file_len = (HEADER_LEN + 8) as u64 + records * RECORD_LEN as u64;
         // The last process may have written a vote without syncing it, and a replica would grant
         // it again. After a failed sync, only another write makes the pages dirty.
-        if env.is_page_cache_suspect() {
-            let rewritten =
-                fs::read_to_vec(&*file, file_len as usize, 0).and_then(|it| fs::write_all_at(&*file, &it, 0));
-            rewritten.map_err(|e| Error::io("write", &path, e))?;
-        }
-        file.sync_data().map_err(|e| Error::io("sync", &path, e)).inspect_err(|_| env.record_sync_failure())?;
+        // A copy-on-write file system needs space for that.
+        env.with_reserve(|| {
+            if env.is_page_cache_suspect() {
+                let rewritten =
+                    fs::read_to_vec(&*file, file_len as usize, 0).and_then(|it| fs::write_all_at(&*file, &it, 0));
+                rewritten.map_err(|e| Error::io("write", &path, e))?;
+            }
+            file.sync_data().map_err(|e| Error::io("sync", &path, e)).inspect_err(|_| env.record_sync_failure())
+        })?;
         let max_term = states.values().map(|hard_state| hard_state.term).max().unwrap_or(0);
         let (env, unwritten_records, offline_reason) = (env.clone(), Vec::new(), None);
         let mut hard_states = Self {

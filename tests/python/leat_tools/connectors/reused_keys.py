@@ -1,5 +1,8 @@
 """Whose row it is after the sink has read a deletion of its key, whatever waits, restarts or is replayed in between."""
 
+import shutil
+
+from ..leat import run_leat
 from .own_rows import copied, sink
 from .postgres_source import Source
 from .rig import Rig
@@ -124,3 +127,58 @@ def test_a_cut_that_is_committed_in_parts_frees_only_the_keys_that_it_omits(rig:
     db.wait_rows("SELECT count(*) FROM o", [(72,)])
     db.execute("DELETE FROM t")
     db.wait_rows("SELECT id, v FROM o", [(2, "mine")])
+
+
+def test_a_resync_keeps_the_rows_of_keys_that_were_once_deleted(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    db.execute(f"{NAMES}; ALTER TABLE o ADD note text; INSERT INTO t VALUES (3, 'a'), (4, 'a')")
+    leat.sql("ALTER TABLE o SET ('sink.buffer-flush.max-rows'='1'); INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(4,)])
+    db.execute("DELETE FROM t WHERE id = 1")
+    db.wait_rows("SELECT count(*) FROM o", [(3,)])
+    db.execute("INSERT INTO t VALUES (1, 'b')")
+    db.wait_rows("SELECT count(*) FROM o", [(4,)])
+    db.execute("""
+        UPDATE o SET note = 'kept'; UPDATE t SET v = 'too long' WHERE id = 1;
+        DELETE FROM t WHERE id > 1; INSERT INTO t VALUES (2, 'late'), (3, 'too long'), (4, 'b')""")
+    expected = [(1, "b", "kept"), (2, "b", "kept"), (3, "a", "kept"), (4, "b", "kept")]
+    db.wait_rows("TABLE o ORDER BY 1", expected)
+    db.execute("UPDATE o SET v = 'a' WHERE id = 4")
+    leat.sql("RESUME o RESYNC")
+    db.wait_rows("TABLE o ORDER BY 1", expected)
+
+
+def test_the_records_that_a_resync_omits_count_as_delivered(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("DELETE FROM t WHERE id = 2")
+    db.wait_rows("TABLE o", [(1, "a")])
+    db.execute("DELETE FROM o")
+    leat.sql("RESUME o RESYNC")
+    db.wait_rows("TABLE o", [(1, "a")])
+    leat.wait_state("o", "running")
+    leat.sql("PAUSE o; TERMINATE INSERT_o_1; DROP TABLE o")
+    assert "stay in topic o" not in str(leat.notices), leat.notices
+
+
+def test_a_database_that_has_passed_a_waiting_row_can_be_ahead_of_a_restored_cluster(rig: Rig) -> None:
+    (rig.directory / "store").mkdir()
+    store = f"file://{rig.directory}/store"
+    db, leat = rig.db, rig.brokers(settings={"leat.remote.url": store, "leat.connector.secret.key": "k" * 32})
+    db.execute(f"CREATE TABLE o (id int PRIMARY KEY, v text); {NAMES}")
+    leat.sql(f"CREATE TABLE o WITH ('connector'='jdbc', 'table-name'='o', 'partitions'='1', {db.options()}); INSERT INTO o VALUES (1, 'late')")
+    leat.wait_state("o", "retrying")
+    leat.command("backup")
+    leat.sql("INSERT INTO o VALUES (2, 'a')")
+    db.wait_rows("TABLE o", [(2, "a")])
+    leat.stop(1)
+    shutil.rmtree(data := leat.directory / "node-1")
+    run_leat("restore", "--from", store, "--data-dir", data, "--node-id", 1, "--cluster-id", "second", "--voters", f"1@127.0.0.1:{leat.ports[1].peers}")
+    leat.start(1)
+    leat.wait_state("o", "paused")
+    db.execute("INSERT INTO names VALUES ('late')")
+    leat.sql("INSERT INTO o VALUES (3, 'a'); RESUME o")
+    assert "RESUME o RESYNC" in leat.wait_state("o", "failed")["error"]
+    leat.sql("RESUME o RESYNC")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "late"), (3, "a")])

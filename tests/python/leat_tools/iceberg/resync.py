@@ -131,3 +131,18 @@ def test_a_rollback_is_remembered_after_its_traces_have_expired(rig: Rig) -> Non
         if not sink.has_key:
             sink.model[-1] = "foreign"
         sink.finish()
+
+
+def test_a_restart_after_a_resync_repeats_no_deletion(rig: Rig) -> None:
+    leat = rig.writers(lake := rig.in_directory())
+    sink = Workload(rig, leat, lake, "keyed", {"maintenance": "false"}, partitions=1)
+    sink.write({1: "own", 2: "own"})
+    sink.write({2: None})
+    sink.verify([(1, "own")])
+    sink.spark("UPDATE {table} SET v = 'changed'")
+    sink.spark("INSERT INTO {table} VALUES (2, 'foreign')")
+    leat.sql("RESUME keyed RESYNC")
+    sink.verify([(1, "own"), (2, "foreign")])
+    leat.restart(1)
+    sink.write({3: "own"})
+    sink.verify([(1, "own"), (2, "foreign"), (3, "own")])

@@ -1,5 +1,6 @@
 //! Reads the committed records of a sink's topic. It never skips one without an error.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
@@ -61,8 +62,9 @@ pub(super) struct Input<'a> {
 /// What the target had applied before a replay.
 struct Replay {
     applied: Vec<Position>,
-    /// The keys whose last record is a deletion, and those whose last record it has refused.
+    /// The keys that were deleted, with the offset of the last deletion, in big-endian order.
     deleted: KeySet,
+    /// The keys whose last record is a deletion that it has refused.
     refused: KeySet,
 }
 
@@ -152,10 +154,7 @@ impl<'a> Input<'a> {
     /// Where each partition continues; `None` if a position is not in the topic's history.
     async fn start_offsets(&self, positions: &[Position]) -> Result<Option<Vec<(TopicPartition, i64)>>> {
         let Progress { topic, consumer, .. } = self.progress;
-        let records = positions.iter().map(|it| (topic.partition(it.partition), (it.offset, it.leader_epoch)));
-        if !positions.iter().all(|it| it.offset >= 0 && (0..topic.partition_count).contains(&it.partition))
-            || !consumer.are_in_history(records.collect()).await.map_err(unavailable)?
-        {
+        if !self.are_in_history(positions).await? {
             return Ok(None);
         }
         let (hold, mut starts) = (self.progress.hold(), Vec::new());
@@ -226,9 +225,7 @@ impl<'a> Input<'a> {
             }
             let mut change = undecoded(&record);
             if self.decoder.is_misplaced(&record, progress.topic.partition_count)
-                || (record.value.is_none()
-                    && undone.contains(&(record.partition, record.offset))
-                    && !self.is_refused_again(&change)?)
+                || (record.value.is_none() && undone.contains(&(record.partition, record.offset)))
                 || self.is_deleted_before(&change)?
                 || self.was_undecodable(change.position)?
             {
@@ -272,14 +269,28 @@ impl<'a> Input<'a> {
         let (Some(Replay { applied, deleted, refused }), Some(key)) = (&mut self.replayed, &change.key) else {
             return Ok(false);
         };
-        Ok(change.position.offset < next_offset(applied, change.position.partition)
-            && deleted.contains(key)?
-            && (change.value.is_some() || !refused.contains(key)?))
+        let Position { partition, offset, .. } = change.position;
+        if offset >= next_offset(applied, partition) {
+            return Ok(false);
+        }
+        Ok(match deleted.value(key)?.map(|deletion| deletion[..].cmp(&offset.to_be_bytes())) {
+            Some(Ordering::Greater) => true,
+            Some(Ordering::Equal) => !refused.contains(key)?,
+            Some(Ordering::Less) | None => false,
+        })
     }
 
-    /// Whether a replay ends with a row for the key that was refused, so that an earlier one would remain.
-    fn is_refused_again(&mut self, change: &Change) -> Result<bool> {
-        self.replayed.as_mut().zip(change.key.as_ref()).map_or(Ok(false), |(replay, key)| replay.refused.contains(key))
+    /// Once a replay has caught up, the last records that it has omitted are acknowledged with its changes.
+    fn end_replay(&mut self) {
+        let Some(Replay { applied, .. }) = self.replayed.take_if(|_| self.has_caught_up) else { return };
+        for position in applied {
+            let passed = [&self.returned.0, &self.progress.state.borrow().delivered]
+                .map(|it| next_offset(it, position.partition));
+            if passed.iter().all(|next| position.offset >= *next) {
+                self.progress.mark_read(position);
+                set_position(&mut self.returned.0, position);
+            }
+        }
     }
 
     async fn check_ends(&mut self) -> Result<()> {
@@ -319,6 +330,13 @@ impl SinkInput for Input<'_> {
 
     fn is_foreign(&self, writer_id: u64) -> bool {
         self.progress.state.borrow().is_foreign(writer_id)
+    }
+
+    async fn are_in_history(&self, positions: &[Position]) -> Result<bool> {
+        let Progress { topic, consumer, .. } = self.progress;
+        let records = positions.iter().map(|it| (topic.partition(it.partition), (it.offset, it.leader_epoch)));
+        Ok(positions.iter().all(|it| it.offset >= 0 && (0..topic.partition_count).contains(&it.partition))
+            && consumer.are_in_history(records.collect()).await.map_err(unavailable)?)
     }
 
     async fn seek(&mut self, positions: &[Position]) -> Result<bool> {
@@ -364,18 +382,21 @@ impl SinkInput for Input<'_> {
                     if self.decoder.is_misplaced(&record, self.progress.topic.partition_count) {
                         return Ok(());
                     }
-                    let is_refused = waiting.contains(&(record.partition, record.offset))
-                        || self.rejections.contains(undecoded(&record).position)?;
                     let Some(key) = &record.key else { return Ok(()) };
+                    let is_refused = record.value.is_none()
+                        && (waiting.contains(&(record.partition, record.offset))
+                            || self.rejections.contains(undecoded(&record).position)?);
                     if is_refused || refused.contains(key)? {
                         refused.set(key, is_refused)?;
                     }
-                    deleted.set(key, record.value.is_none())
+                    record.value.map_or_else(|| deleted.set_value(key, Some(&record.offset.to_be_bytes())), |_| Ok(()))
                 });
             scan.await?;
         }
         self.replayed = Some(Replay { applied: applied.to_vec(), deleted, refused });
-        self.seek(&[]).await.map(drop)
+        self.seek(&[]).await?;
+        self.end_replay();
+        Ok(())
     }
 
     async fn next(&mut self, count_max: usize) -> Result<Vec<Change>> {
@@ -386,11 +407,11 @@ impl SinkInput for Input<'_> {
         self.progress.wait_until_stored().await;
         let count = self.returnable_count().min(count_max.max(1));
         self.has_caught_up |= count == self.changes.len();
-        self.replayed.take_if(|_| self.has_caught_up);
         let changes = Vec::from_iter(self.changes.drain(..count));
         let runs = changes.chunk_by(|one, next| one.position.partition == next.position.partition);
         runs.filter_map(<[Change]>::last).for_each(|last| set_position(&mut self.returned.0, last.position));
         self.returned.1 += count as u64;
+        self.end_replay();
         Ok(changes)
     }
 
@@ -413,7 +434,8 @@ impl SinkInput for Input<'_> {
     }
 
     async fn first_of_their_keys(&mut self, changes: &[Change]) -> Result<Vec<FirstRow>> {
-        self.written_keys.first_rows(self.task, self.progress, &mut self.rejections, changes).await
+        let has_repairs = self.writers.is_some();
+        self.written_keys.first_rows(self.task, self.progress, &mut self.rejections, changes, has_repairs).await
     }
 
     fn acknowledge(&mut self, changes: &[Change]) {

@@ -35,8 +35,8 @@ struct Partition {
 #[derive(Clone, Copy, PartialEq, Message)]
 struct KeyHistory {
     /// Of its last record. A repair counts at the offset that it names.
-    #[prost(int64, tag = "1")]
-    last_offset: i64,
+    #[prost(message, required, tag = "1")]
+    last: Position,
     /// Absent if it has a row.
     #[prost(message, optional, tag = "2")]
     deletion: Option<Position>,
@@ -46,19 +46,24 @@ impl KeyHistory {
     /// The history after a record.
     fn after(previous: Option<KeyHistory>, record: &ConsumerRecord) -> Option<KeyHistory> {
         let repairs: Option<i64> = header_number(&record.headers, REPAIRS_HEADER);
-        let last_offset = repairs.filter(|it| *it < record.offset).unwrap_or(record.offset);
-        if previous.is_some_and(|it| it.last_offset > last_offset) {
+        let offset = repairs.filter(|it| *it < record.offset).unwrap_or(record.offset);
+        let last = Position { offset, ..undecoded(record).position };
+        if previous.is_some_and(|it| it.last.offset > offset) {
             return previous;
         }
         if record.value.is_some() {
-            return Some(KeyHistory { last_offset, deletion: None });
+            return Some(KeyHistory { last, deletion: None });
         }
-        // Those are not delivered after another deletion.
+        // Those are not delivered after a deletion that has left no row.
         let needs_row = repairs.is_some() || record.header(IF_WRITTEN_HEADER).is_some();
         let deletion = previous?.deletion.filter(|_| needs_row);
-        let position = Position { offset: last_offset, ..undecoded(record).position };
-        Some(KeyHistory { last_offset, deletion: deletion.or(Some(position)) })
+        Some(KeyHistory { last, deletion: deletion.or(Some(last)) })
     }
+}
+
+fn note_repair(repaired: &mut KeySet, record: &ConsumerRecord) -> Result<()> {
+    let offset: Option<i64> = record.value.as_ref().and(header_number(&record.headers, REPAIRS_HEADER));
+    offset.map_or(Ok(()), |it| repaired.set(&it.to_be_bytes(), true))
 }
 
 impl WrittenKeys {
@@ -69,6 +74,7 @@ impl WrittenKeys {
         Progress { topic, rejected_topic, consumer, .. }: &Progress<'_>,
         rejections: &mut RejectionIndex,
         changes: &[Change],
+        has_repairs: bool,
     ) -> Result<Vec<FirstRow>> {
         let (mut wanted, mut first) = (BTreeMap::<i32, BTreeSet<i64>>::new(), Vec::new());
         for change in changes.iter().filter(|it| it.value.is_some()) {
@@ -84,14 +90,15 @@ impl WrittenKeys {
             let (end, mut after_deletions) = (offsets.last().map_or(0, |offset| offset + 1), Vec::new());
             let scan = task.scan(topic.partition(index), *next_offset..end, |record| {
                 let Some(key) = &record.key else { return Ok(()) };
+                note_repair(repaired, &record)?;
                 let previous =
                     keys.value(key)?.map(|it| KeyHistory::decode(&it[..])).transpose().map_err(unreadable)?;
                 if offsets.contains(&record.offset) {
                     let position = undecoded(&record).position;
                     match previous {
                         None => first.push(FirstRow { position, deletion: None }),
-                        Some(KeyHistory { last_offset, deletion }) => {
-                            after_deletions.extend(deletion.map(|deletion| (position, deletion, last_offset)));
+                        Some(KeyHistory { last, deletion }) => {
+                            after_deletions.extend(deletion.map(|deletion| (position, deletion, last)));
                         }
                     }
                 }
@@ -99,17 +106,16 @@ impl WrittenKeys {
             });
             scan.await?;
             *next_offset = end.max(*next_offset);
-            let Some((earliest, ..)) = after_deletions.first() else { continue };
             // A repair is committed before the driver passes its deletion, but behind the backlog of that time.
-            let end = task.end_offset(GroupId { topic_id: topic.id, partition: index }).await?;
-            let scan = task.scan(topic.partition(index), earliest.offset.max(*next_repair_offset)..end, |record| {
-                let offset: Option<i64> = record.value.and(header_number(&record.headers, REPAIRS_HEADER));
-                offset.map_or(Ok(()), |it| repaired.set(&it.to_be_bytes(), true))
-            });
-            scan.await?;
-            *next_repair_offset = end;
-            for (position, deletion, last_offset) in after_deletions {
-                if !rejections.contains(deletion)? && !repaired.contains(&last_offset.to_be_bytes())? {
+            if has_repairs && !after_deletions.is_empty() {
+                let later = end.max(*next_repair_offset)
+                    ..task.end_offset(GroupId { topic_id: topic.id, partition: index }).await?;
+                task.scan(topic.partition(index), later.clone(), |record| note_repair(repaired, &record)).await?;
+                *next_repair_offset = later.end;
+            }
+            for (position, deletion, last) in after_deletions {
+                let deletion = if repaired.contains(&deletion.offset.to_be_bytes())? { last } else { deletion };
+                if !rejections.contains(deletion)? && !repaired.contains(&last.offset.to_be_bytes())? {
                     first.push(FirstRow { position, deletion: Some(deletion.offset) });
                 }
             }

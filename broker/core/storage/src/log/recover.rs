@@ -287,8 +287,6 @@ impl<'a> Recovery<'a> {
         }
         if !log_ends_here {
             self.recovered.unsynced_files.extend(FileKind::INDEXES.map(|file_kind| segment.path(file_kind)));
-        }
-        if !log_ends_here {
             retained.push(segment.clone());
             return Ok(NextStep::Continue);
         }

@@ -157,6 +157,32 @@ mod tests {
     }
 
     #[test]
+    fn appends_survive_a_power_loss_after_kills_during_and_after_a_shrink() {
+        for (calls, kills) in (0..60).flat_map(|calls| [(calls, 1), (calls, 2)]) {
+            for seed in 0..3 {
+                let temp = tempfile::tempdir().unwrap();
+                let ((env, fs), directory) = (fault_env(temp.path(), seed), temp.path().join("a"));
+                let (mut log, checkpoint) = filled(&env, &directory);
+                let checkpoint = Checkpoint { applied: 100, commit: 100, term_at_applied: 10, ..checkpoint };
+                let hint = |same_boot| OpenHint { checkpoint: Some(checkpoint.clone()), same_boot };
+                fs.halt_after(calls);
+                drop(log.drop_entries_before(85));
+                for _ in 0..kills {
+                    drop(log);
+                    fs.kill();
+                    log = open(&env, &directory, hint(true)).unwrap().0;
+                }
+                log.append(&[control(0, 11)], NOW).unwrap();
+                log.sync().unwrap();
+                drop(log);
+                fs.crash().unwrap();
+                let (log, _) = open(&env, &directory, hint(false)).unwrap();
+                assert_eq!(log.next_index(), 102, "seed {seed}, after {calls} calls and {kills} kills");
+            }
+        }
+    }
+
+    #[test]
     fn a_lost_header_does_not_renumber_the_entries() {
         let (temp, env) = (tempfile::tempdir().unwrap(), Env::default());
         let (mut log, checkpoint) = filled(&env, temp.path());

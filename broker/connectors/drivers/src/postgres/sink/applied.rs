@@ -31,6 +31,8 @@ impl Applied {
             Some(lead) => self.changes.clone_from(lead),
             None => self.partial_cuts.clear(),
         }
+        // Release 0.4.0 advances the checkpoint alone.
+        self.changes.waiting.retain(|&(partition, offset)| !has_reached(positions, partition, offset));
         advance_to(&mut self.changes.positions, positions);
     }
 

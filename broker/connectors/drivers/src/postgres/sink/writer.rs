@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::files::{self, FileChange};
 use super::foreign_rows::{FOREIGN_ROWS_MAX, ForeignRows};
-use super::offsets::{Checkpoint, Lead, Offsets, advance_to};
+use super::offsets::{Checkpoint, Lead, Offsets, advance_to, has_reached};
 use super::pool::Session;
 use super::target_table::{Target, id};
 use crate::postgres::client::TIMEOUT;
@@ -356,7 +356,7 @@ impl Writer<'_> {
         let is_resync = stored.as_ref().is_some_and(|stored| stored.resync_id != self.table.resync_id);
         let (mut needs_replay, mut is_lost) = (is_resync && self.target.has_key(), false);
         let mut positions = match &stored {
-            Some(stored) => match self.seek(input, stored, is_resync && !needs_replay).await {
+            Some(stored) => match self.seek(input, stored, &lead, is_resync && !needs_replay).await {
                 Err(Error::Fatal(_)) if needs_replay => {
                     is_lost = true;
                     Vec::new()
@@ -373,11 +373,7 @@ impl Writer<'_> {
         if let Some(stored_files) = stored_files.as_ref().filter(|_| !needs_replay && has_written) {
             needs_replay = self.check_truncation(stored_files).await?;
         }
-        // It continues a checkpoint of this cluster, in this table.
-        let is_continued = |it: &Checkpoint| {
-            (&*it.cluster_id, it.target_oid, &it.positions)
-                == (self.cx.cluster_id, self.target.relation.oid, &positions)
-        };
+        let is_continued = |it: &Checkpoint| (it.target_oid, &it.positions) == (self.target.relation.oid, &positions);
         let is_continued = !is_lost && stored.as_ref().is_some_and(is_continued);
         foreign_rows.applied.start(&positions, is_continued.then_some(&lead));
         let drops_lead = !lead.positions.is_empty() && (needs_replay || !is_continued);
@@ -440,7 +436,13 @@ impl Writer<'_> {
         Ok(has_key && change == FileChange::Truncation)
     }
 
-    async fn seek(&self, input: &mut dyn SinkInput, stored: &Checkpoint, is_resync: bool) -> Result<Vec<Position>> {
+    async fn seek(
+        &self,
+        input: &mut dyn SinkInput,
+        stored: &Checkpoint,
+        lead: &Lead,
+        is_resync: bool,
+    ) -> Result<Vec<Position>> {
         if stored.target_oid != self.target.relation.oid {
             if self.target.has_key() {
                 self.warn("the table in PostgreSQL has been replaced, so the sink writes all its rows again");
@@ -452,11 +454,18 @@ impl Writer<'_> {
         let is_of_other_restore = stored.cluster_id != self.cx.cluster_id
             && input.positions().iter().any(|own| {
                 let epoch = own.leader_epoch.saturating_add(EPOCHS_SKIPPED_BY_RESTORE);
-                stored.positions.iter().any(|it| it.partition == own.partition && it.leader_epoch >= epoch)
+                stored
+                    .positions
+                    .iter()
+                    .chain(&lead.positions)
+                    .any(|it| it.partition == own.partition && it.leader_epoch >= epoch)
             });
         // So do copies of a cluster's disks, which also have the same cluster id.
         let is_of_copy = stored.cluster_id == self.cx.cluster_id && input.is_foreign(stored.writer_id);
-        let is_known = if is_of_other_restore || is_of_copy { Ok(false) } else { input.seek(&stored.positions).await };
+        let ahead = lead.positions.iter().filter(|it| !has_reached(&stored.positions, it.partition, it.offset));
+        let is_unknown =
+            is_of_other_restore || is_of_copy || !input.are_in_history(&Vec::from_iter(ahead.copied())).await?;
+        let is_known = if is_unknown { Ok(false) } else { input.seek(&stored.positions).await };
         match is_known {
             Ok(true) => Ok(stored.positions.clone()),
             Ok(false) if is_resync => {
@@ -541,7 +550,7 @@ impl Writer<'_> {
             }
             self.write_next(input, progress).await?;
             // Safe before the commit: a replay that fails starts over.
-            if self.waiting.is_empty() {
+            if self.waiting.is_empty() && progress.deferred.is_empty() {
                 input.acknowledge_all();
             }
         }
