@@ -32,6 +32,8 @@ pub struct Change {
     pub key: Option<Bytes>,
     /// For a message sink, a JSON object of all columns. Otherwise the record's value. `None` for a deletion.
     pub value: Option<Bytes>,
+    /// This deletion has a whole row, and applies only if the target has just that. See [`SinkInput::replay`].
+    pub is_retraction: bool,
 }
 
 /// An upsert that follows no other row of its key.
@@ -67,7 +69,9 @@ pub trait SinkInput {
     /// last deletion, because a row that the target has for the key is a later one, or somebody else's. Only a deletion
     /// that ends a key's records is repeated if it was rejected, or if its partition and offset are among the `waiting` ones.
     /// Once it has caught up, the driver stores positions that are not before `applied`.
-    async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>) -> Result<()>;
+    ///
+    /// For a target that may be an older copy, it `retracts` each row of the keys that end deleted.
+    async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>, retracts: bool) -> Result<()>;
 
     /// Waits for at least one change. The changes of a key are in order, and their size is bounded.
     /// Records that cannot be decoded are rejected. Cancellation safe.

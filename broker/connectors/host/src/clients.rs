@@ -82,6 +82,16 @@ impl Task {
         offsets: Range<i64>,
         mut visit: impl FnMut(ConsumerRecord) -> Result<()>,
     ) -> Result<()> {
+        self.scan_polls(partition, offsets, async |records| records.into_iter().try_for_each(&mut visit)).await
+    }
+
+    /// Like [`Task::scan`], with the records of one poll at a time.
+    pub(crate) async fn scan_polls(
+        &self,
+        partition: TopicPartition,
+        offsets: Range<i64>,
+        mut visit: impl AsyncFnMut(Vec<ConsumerRecord>) -> Result<()>,
+    ) -> Result<()> {
         if offsets.is_empty() {
             return Ok(());
         }
@@ -89,8 +99,9 @@ impl Task {
         consumer.assign(std::slice::from_ref(&partition)).await.map_err(unavailable)?;
         consumer.seek(&partition, Start::Offset(offsets.start)).await.map_err(unavailable)?;
         while consumer.position(&partition).await.map_err(unavailable)? < offsets.end {
-            let records = consumer.poll(END_CHECK_INTERVAL).await.map_err(unavailable)?;
-            records.into_iter().filter(|record| record.offset < offsets.end).try_for_each(&mut visit)?;
+            let mut records = consumer.poll(END_CHECK_INTERVAL).await.map_err(unavailable)?;
+            records.retain(|record| record.offset < offsets.end);
+            visit(records).await?;
             tokio::task::yield_now().await;
         }
         Ok(())

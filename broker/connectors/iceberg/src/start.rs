@@ -79,7 +79,7 @@ pub(crate) async fn seek(
             "the Iceberg table is ahead of the sink's topic, as after a restore, or a copy of this cluster writes to it",
         )),
         (true, true) if has_key && rollback.is_none() => {
-            input.replay(&positions, &BTreeSet::new()).await.map(|()| (positions, Mode::Replay))
+            input.replay(&positions, &BTreeSet::new(), false).await.map(|()| (positions, Mode::Replay))
         }
         (true, _) if has_key => input.seek(&[]).await.map(|_| (Vec::new(), Mode::Replace)),
         (true, true) => Ok((positions, Mode::Correct)),

@@ -24,12 +24,13 @@ class Run:
     def __init__(self, rig: Rig, seed: int) -> None:
         self.draw, source, self.db, self.leat = random.Random(seed), Source(rig), rig.db, rig.leat
         self.own_keys, self.step, self.is_paused, self.log = set[int](), 0, False, list[str]()
-        # Row 0 shows how far the sink has come.
-        source.create("t", "id int PRIMARY KEY, v text, step int", "VALUES (0, 'a', 0)")
-        source.read("t")
+        # Rows 0 and -1 show how far the sink has come. Two pipelines have no cuts, so they need one partition for that.
+        source.create("t", "id int PRIMARY KEY, v text, step int, is_first boolean", "VALUES (0, 'a', 0, true), (-1, 'a', 0, false)")
+        partitions, conditions = self.draw.choice([(1, ["true"]), (3, ["true"]), (1, ["is_first", "NOT is_first"])])
+        source.read("t", options=f", 'partitions'='{partitions}'")
         self.db.execute(TARGET.format(refusal=self.draw.choice(["RETURN NULL", "RAISE EXCEPTION ''no''"])))
-        options = f", 'partitions'='{self.draw.choice([1, 3])}', 'sink.buffer-flush.max-rows'='{self.draw.choice([1, 3, 1000])}'"
-        self.sql(sink("o", "o", options) + "INSERT INTO o SELECT * FROM t")
+        options = f", 'partitions'='{partitions}', 'sink.buffer-flush.max-rows'='{self.draw.choice([1, 3, 1000])}'"
+        self.sql(sink("o", "o", options) + "".join(f"INSERT INTO o SELECT id, v, step FROM t WHERE {it};" for it in conditions))
 
     def sql(self, text: str) -> None:
         self.log.append(text)
@@ -43,7 +44,8 @@ class Run:
         statements = []
         for key in self.draw.choices(KEYS, k=self.draw.randint(1, 4)):
             value = self.draw.choice(["a", "b", "late", "too long", None, None, None])
-            upsert = f"INSERT INTO t VALUES ({key}, '{value}') ON CONFLICT (id) DO UPDATE SET v = excluded.v"
+            row = f"{key}, '{value}', NULL, {self.draw.choice([False, True])}"
+            upsert = f"INSERT INTO t VALUES ({row}) ON CONFLICT (id) DO UPDATE SET (v, is_first) = (excluded.v, excluded.is_first)"
             statements.append(upsert if value else f"DELETE FROM t WHERE id = {key}")
         self.execute("; ".join(statements))
 
@@ -52,8 +54,8 @@ class Run:
             self.is_paused = False
             self.sql("RESUME o")
         self.step += 1
-        self.execute(f"UPDATE t SET step = {self.step} WHERE id = 0")
-        self.db.wait_rows("SELECT step FROM o WHERE id = 0", [(self.step,)])
+        self.execute(f"UPDATE t SET step = {self.step} WHERE id <= 0")
+        self.db.wait_rows("SELECT step FROM o WHERE id <= 0", [(self.step,)] * 2)
         self.db.wait_rows("SELECT id FROM o WHERE v = 'mine' ORDER BY 1", [(it,) for it in sorted(self.own_keys)])
 
     def take_key(self) -> None:
@@ -84,6 +86,11 @@ class Run:
         self.is_paused = False
         self.sql("RESUME o RESYNC")
 
+    def replace_table(self) -> None:
+        """Makes the table look like a copy."""
+        self.settle()
+        self.execute("UPDATE leat_offsets SET target = 'names'")
+
     def kill(self) -> None:
         self.log.append("kill")
         self.leat.kill(1)
@@ -107,7 +114,7 @@ def test_each_row_stays_with_its_owner(rig: Rig) -> None:
             run = Run(own, seed)
             kinds = {
                 run.write: 12, run.settle: 3, run.take_key: 5, run.release_key: 2, run.refer: 2, run.end_references: 1,
-                run.pause: 2, run.resync: 2, run.kill: 1,
+                run.pause: 2, run.resync: 2, run.replace_table: 1, run.kill: 1,
             }
             try:
                 for step in run.draw.choices(list(kinds), list(kinds.values()), k=STEPS):

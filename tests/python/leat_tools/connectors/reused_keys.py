@@ -1,8 +1,10 @@
 """Whose row it is after the sink has read a deletion of its key, whatever waits, restarts or is replayed in between."""
 
+import json
 import shutil
 
 from ..leat import run_leat
+from ..wait import wait_until
 from .own_rows import copied, sink
 from .postgres_source import Source
 from .rig import Rig
@@ -182,3 +184,71 @@ def test_a_database_that_has_passed_a_waiting_row_can_be_ahead_of_a_restored_clu
     assert "RESUME o RESYNC" in leat.wait_state("o", "failed")["error"]
     leat.sql("RESUME o RESYNC")
     db.wait_rows("TABLE o ORDER BY 1", [(1, "late"), (3, "a")])
+
+
+def move_key(rig: Rig, value: str) -> None:
+    """Row 1 moves to another pipeline with this value, and then the first pipeline deletes it."""
+    db, leat = rig.db, copied(rig).leat
+    db.execute(NAMES)
+    leat.sql("INSERT INTO o SELECT * FROM t WHERE v = 'a'; INSERT INTO o SELECT * FROM t WHERE v <> 'a'")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    leat.sql("PAUSE INSERT_o_1")
+    db.execute(f"UPDATE t SET v = '{value}' WHERE id = 1")
+    leat.wait_rows("SELECT v FROM o WHERE id = 1", [(value,)])
+    leat.sql("RESUME INSERT_o_1")
+    wait_until("the row is appended again", lambda: len(leat.consume("o")) == 5)
+
+
+def resync(rig: Rig) -> None:
+    rig.db.execute("DELETE FROM o WHERE id = 2")
+    rig.leat.sql("RESUME o RESYNC")
+    rig.db.wait_rows("SELECT count(*) FROM o WHERE id = 2", [(1,)])
+
+
+def test_a_resync_repeats_no_repair_of_a_key_that_has_moved(rig: Rig) -> None:
+    move_key(rig, "b")
+    rig.db.execute("DELETE FROM t WHERE id = 1")
+    rig.db.wait_rows("TABLE o", [(2, "b")])
+    rig.db.execute("INSERT INTO o VALUES (1, 'mine')")
+    for _ in range(3):
+        resync(rig)
+        assert rig.db.execute("TABLE o ORDER BY 1") == [(1, "mine"), (2, "b")]
+    assert len(rig.leat.consume("o")) == 6, rig.leat.consume("o")
+
+
+def test_a_row_that_has_moved_still_waits_after_a_resync_and_a_restart(rig: Rig) -> None:
+    move_key(rig, "late")
+    resync(rig)
+    rig.leat.restart(1)
+    rig.db.execute("INSERT INTO names VALUES ('late')")
+    rig.db.wait_rows("TABLE o ORDER BY 1", [(1, "late"), (2, "b")])
+
+
+def test_a_replaced_table_loses_only_the_deleted_rows_of_the_sink(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("DELETE FROM t WHERE id = 1")
+    db.wait_rows("TABLE o", [(2, "b")])
+    db.execute("INSERT INTO o VALUES (1, 'mine')")
+    for replace in "DROP TABLE o; ALTER TABLE older RENAME TO o", "DELETE FROM o; INSERT INTO o TABLE older; TRUNCATE leat_offsets":
+        db.execute("INSERT INTO t VALUES (3, 'a')")
+        db.wait_rows("SELECT count(*) FROM o", [(3,)])
+        db.execute("CREATE TABLE older (LIKE o INCLUDING INDEXES); INSERT INTO older SELECT * FROM o WHERE id <> 2")
+        for change, rows in ("UPDATE t SET v = 'c'", [(2, "c"), (3, "c")]), ("DELETE FROM t WHERE id = 3; UPDATE t SET v = 'b'", [(2, "b")]):
+            db.execute(change)
+            db.wait_rows("SELECT * FROM o WHERE id > 1 ORDER BY 1", rows)
+        db.execute(replace)
+        db.wait_rows("TABLE o ORDER BY 1", [(1, "mine"), (2, "b")])
+
+
+def test_an_unreadable_record_does_not_make_a_protected_row_the_sinks(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, v int CHECK (v < 5)); INSERT INTO o VALUES (1, 0)")
+    leat.sql("""
+        CREATE TABLE u (id INT, v INT, PRIMARY KEY (id) NOT ENFORCED)
+            WITH ('connector'='upsert-kafka', 'topic'='u', 'key.format'='json', 'value.format'='json', 'partitions'='1')""")
+    leat.sql(sink("o FROM u", "o"))
+    records = (1, "garbage"), (1, '{"id":1,"v":9}'), (1, None), (2, '{"id":2,"v":2}')
+    leat.command("produce", "u", "--input", "records", text="".join(json.dumps({"key": f'{{"id":{key}}}', "value": value}) + "\n" for key, value in records))
+    db.wait_rows("TABLE o ORDER BY 1", [(1, 0), (2, 2)])

@@ -1,6 +1,5 @@
 //! Reads the committed records of a sink's topic. It never skips one without an error.
 
-use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,11 +17,11 @@ use leat_state::Backend;
 use super::cut::Cuts;
 use super::progress::{Progress, next_offset, set_position};
 use super::rejections::RejectionIndex;
+use super::replay::{Replay, Replayed};
 use super::rows::{RowDecoder, undecoded};
 use super::writers::{Delivery, Writers};
 use super::written_keys::WrittenKeys;
 use crate::clients::{END_CHECK_INTERVAL, unavailable};
-use crate::key_set::KeySet;
 use crate::task::Task;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -57,15 +56,6 @@ pub(super) struct Input<'a> {
     has_caught_up: bool,
     writer_id: Option<u64>,
     replayed: Option<Replay>,
-}
-
-/// What the target had applied before a replay.
-struct Replay {
-    applied: Vec<Position>,
-    /// The keys that were deleted, with the offset of the last deletion, in big-endian order.
-    deleted: KeySet,
-    /// The keys whose last record is a deletion that it has refused.
-    refused: KeySet,
 }
 
 impl<'a> Input<'a> {
@@ -214,25 +204,30 @@ impl<'a> Input<'a> {
         };
         for mut record in std::mem::take(&mut self.records) {
             let (delivery, repair) = self.writers.as_mut().map(|it| it.take(&record)).unwrap_or_default();
-            if let Some(repair) = repair {
+            if let Some(repair) = repair
+                && !self.replayed.as_mut().map_or(Ok(false), |it| it.is_repaired(&record))?
+            {
                 progress.queue(repair);
             }
             match delivery {
                 Delivery::Unchanged => {}
-                Delivery::Repeated if self.replayed.is_some() => {}
-                Delivery::Repeated | Delivery::Skipped => continue,
+                Delivery::Skipped => continue,
                 Delivery::Replaced(value) => record.value = Some(value),
             }
             let mut change = undecoded(&record);
+            let replayed = self.replayed.as_mut().map_or(Ok(Replayed::Delivered), |it| it.decide(&record))?;
             if self.decoder.is_misplaced(&record, progress.topic.partition_count)
                 || (record.value.is_none() && undone.contains(&(record.partition, record.offset)))
-                || self.is_deleted_before(&change)?
+                || replayed == Replayed::Omitted
                 || self.was_undecodable(change.position)?
             {
                 continue;
             }
             match self.decoder.decode(&record, &mut change) {
                 Ok(true) => {
+                    if replayed == Replayed::Retracted {
+                        (change.value, change.is_retraction) = (None, true);
+                    }
                     progress.mark_read(change.position);
                     self.changes.push_back(change);
                 }
@@ -262,22 +257,6 @@ impl<'a> Input<'a> {
         let is_in_range =
             self.undecodable.iter().any(|it| it.0 == position.partition && it.1.contains(&position.offset));
         Ok(is_in_range && self.rejections.contains(position)?)
-    }
-
-    /// See [`SinkInput::replay`].
-    fn is_deleted_before(&mut self, change: &Change) -> Result<bool> {
-        let (Some(Replay { applied, deleted, refused }), Some(key)) = (&mut self.replayed, &change.key) else {
-            return Ok(false);
-        };
-        let Position { partition, offset, .. } = change.position;
-        if offset >= next_offset(applied, partition) {
-            return Ok(false);
-        }
-        Ok(match deleted.value(key)?.map(|deletion| deletion[..].cmp(&offset.to_be_bytes())) {
-            Some(Ordering::Greater) => true,
-            Some(Ordering::Equal) => !refused.contains(key)?,
-            Some(Ordering::Less) | None => false,
-        })
     }
 
     /// Once a replay has caught up, the last records that it has omitted are acknowledged with its changes.
@@ -373,27 +352,13 @@ impl SinkInput for Input<'_> {
         Ok(true)
     }
 
-    async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>) -> Result<()> {
-        let [mut deleted, mut refused] = [(); 2].map(|()| KeySet::new(self.task.pipelines.backend.clone()));
+    async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>, retracts: bool) -> Result<()> {
+        let (mut replay, has_level_6) = (Replay::new(self.task, applied, retracts), self.has_level_6());
         self.rejections.update(self.task, &self.progress.rejected_topic).await?;
-        for position in applied {
-            let scan =
-                self.task.scan(self.progress.topic.partition(position.partition), 0..position.offset + 1, |record| {
-                    if self.decoder.is_misplaced(&record, self.progress.topic.partition_count) {
-                        return Ok(());
-                    }
-                    let Some(key) = &record.key else { return Ok(()) };
-                    let is_refused = record.value.is_none()
-                        && (waiting.contains(&(record.partition, record.offset))
-                            || self.rejections.contains(undecoded(&record).position)?);
-                    if is_refused || refused.contains(key)? {
-                        refused.set(key, is_refused)?;
-                    }
-                    record.value.map_or_else(|| deleted.set_value(key, Some(&record.offset.to_be_bytes())), |_| Ok(()))
-                });
-            scan.await?;
-        }
-        self.replayed = Some(Replay { applied: applied.to_vec(), deleted, refused });
+        self.writers.iter_mut().for_each(Writers::clear);
+        let writers = self.writers.as_mut().filter(|_| has_level_6);
+        replay.read((self.task, self.progress), (&self.decoder, writers), (&mut self.rejections, waiting)).await?;
+        self.replayed = Some(replay);
         self.seek(&[]).await?;
         self.end_replay();
         Ok(())
@@ -435,7 +400,9 @@ impl SinkInput for Input<'_> {
 
     async fn first_of_their_keys(&mut self, changes: &[Change]) -> Result<Vec<FirstRow>> {
         let has_repairs = self.writers.is_some();
-        self.written_keys.first_rows(self.task, self.progress, &mut self.rejections, changes, has_repairs).await
+        self.written_keys
+            .first_rows((self.task, self.progress), (&mut self.decoder, &mut self.rejections), changes, has_repairs)
+            .await
     }
 
     fn acknowledge(&mut self, changes: &[Change]) {

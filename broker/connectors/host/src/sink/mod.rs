@@ -6,6 +6,7 @@ mod input;
 mod progress;
 mod reinsertions;
 mod rejections;
+mod replay;
 mod rows;
 mod writers;
 mod written_keys;

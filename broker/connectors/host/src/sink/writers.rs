@@ -58,8 +58,6 @@ pub(super) enum Delivery {
     #[default]
     Unchanged,
     Skipped,
-    /// A repair whose row the target has, unless that was omitted from a replay.
-    Repeated,
     Replaced(Bytes),
 }
 
@@ -72,13 +70,14 @@ impl KeyState {
         let row = write.value.map(|value| Row { writer: write.writer, value });
         match write.repairs {
             Some(offset) if Some(offset) == self.last_offset && self.rows.last() == row.as_ref() => {
-                return (Delivery::Repeated, false);
+                return (Delivery::Skipped, false);
             }
             Some(offset) if Some(offset) < self.last_offset => return (Delivery::Skipped, true),
             // Compaction has removed the records before it, or its pipeline has ended since.
             Some(offset) => {
+                let is_change = row.is_some() || !self.rows.is_empty();
                 *self = KeyState { last_offset: Some(offset), rows: Vec::from_iter(row) };
-                return (Delivery::Unchanged, false);
+                return (if is_change { Delivery::Unchanged } else { Delivery::Skipped }, false);
             }
             None => self.last_offset = Some(write.offset),
         }
@@ -240,7 +239,7 @@ mod tests {
             match delivery {
                 Delivery::Unchanged => target.clone_from(&last),
                 Delivery::Replaced(value) => target = Some(value),
-                Delivery::Skipped | Delivery::Repeated => {}
+                Delivery::Skipped => {}
             }
             if needs_repair {
                 let row = state.rows.last();

@@ -11,7 +11,7 @@ use prost::Message;
 
 use super::progress::Progress;
 use super::rejections::RejectionIndex;
-use super::rows::undecoded;
+use super::rows::{RowDecoder, undecoded};
 use super::writers::REPAIRS_HEADER;
 use crate::clients::unavailable;
 use crate::key_set::KeySet;
@@ -70,9 +70,8 @@ impl WrittenKeys {
     /// See [`leat_connector_api::SinkInput::first_of_their_keys`].
     pub(super) async fn first_rows(
         &mut self,
-        task: &Task,
-        Progress { topic, rejected_topic, consumer, .. }: &Progress<'_>,
-        rejections: &mut RejectionIndex,
+        (task, Progress { topic, rejected_topic, consumer, .. }): (&Task, &Progress<'_>),
+        (decoder, rejections): (&mut RowDecoder<'_>, &mut RejectionIndex),
         changes: &[Change],
         has_repairs: bool,
     ) -> Result<Vec<FirstRow>> {
@@ -90,11 +89,16 @@ impl WrittenKeys {
             let (end, mut after_deletions) = (offsets.last().map_or(0, |offset| offset + 1), Vec::new());
             let scan = task.scan(topic.partition(index), *next_offset..end, |record| {
                 let Some(key) = &record.key else { return Ok(()) };
+                let mut change = undecoded(&record);
+                // Such a record has not reached the driver.
+                if rejections.contains(change.position)? && decoder.decode(&record, &mut change).is_err() {
+                    return Ok(());
+                }
                 note_repair(repaired, &record)?;
                 let previous =
                     keys.value(key)?.map(|it| KeyHistory::decode(&it[..])).transpose().map_err(unreadable)?;
                 if offsets.contains(&record.offset) {
-                    let position = undecoded(&record).position;
+                    let position = change.position;
                     match previous {
                         None => first.push(FirstRow { position, deletion: None }),
                         Some(KeyHistory { last, deletion }) => {

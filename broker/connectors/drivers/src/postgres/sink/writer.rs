@@ -29,6 +29,11 @@ const EPOCHS_SKIPPED_BY_RESTORE: i32 = 1 << 16;
 
 const OTHER_CLUSTER: &str = "a copy of this cluster, or its original, has written to the table; stop that sink first";
 
+const LOST_POSITION: &str = "leat_offsets in PostgreSQL has lost the sink's position";
+
+/// PostgreSQL's invalid OID.
+const UNKNOWN_TABLE: u32 = 0;
+
 const UNKNOWN_ROWS: &str = "RESYNC writes all rows again, but rows that the sink's topic has lost remain in PostgreSQL; \
     if you empty the table there, the sink fills it again";
 
@@ -214,6 +219,12 @@ impl Writer<'_> {
 
     async fn write(&mut self, input: &mut dyn SinkInput, progress: &mut Progress, changes: &[Change]) -> Result<()> {
         progress.reached.advance(changes);
+        let retractions = Vec::from_iter(changes.iter().filter(|it| it.is_retraction));
+        let outdated = self.target.with_equal_rows(self.session.client().await?, &retractions).await?;
+        let outdated: HashSet<_> = outdated.into_iter().map(id).collect();
+        let is_relevant = |change: &&Change| !change.is_retraction || outdated.contains(&id(change));
+        let relevant = (!retractions.is_empty()).then(|| Vec::from_iter(changes.iter().filter(is_relevant).cloned()));
+        let changes = relevant.as_deref().unwrap_or(changes);
         self.target.drop_superseded(&mut self.waiting, changes);
         self.target.drop_superseded(&mut progress.deferred, changes);
         let is_new = |change: &&Change| !progress.lead.has_applied(id(change));
@@ -343,7 +354,7 @@ impl Writer<'_> {
 
     /// Moves the input to where the database is. Performs a pending `RESYNC`, and refills a truncated table.
     async fn start(&mut self, input: &mut dyn SinkInput, files: &str) -> Result<Progress> {
-        let stored = self.offsets.read(self.session.client().await?).await?;
+        let stored = self.read_checkpoint(input).await?;
         let stored_files = self.offsets.files(self.session.client().await?).await?;
         let mut lead = self.offsets.lead(self.session.client().await?).await?;
         let mut foreign_rows = self.offsets.foreign_rows(self.session.client().await?).await?;
@@ -354,18 +365,19 @@ impl Writer<'_> {
             return Err(self.needs_resync(OTHER_CLUSTER));
         }
         let is_resync = stored.as_ref().is_some_and(|stored| stored.resync_id != self.table.resync_id);
-        let (mut needs_replay, mut is_lost) = (is_resync && self.target.has_key(), false);
+        let is_replaced = stored.as_ref().is_some_and(|stored| stored.target_oid != self.target.relation.oid);
+        let (mut needs_replay, mut is_lost) = ((is_resync || is_replaced) && self.target.has_key(), false);
         let mut positions = match &stored {
             Some(stored) => match self.seek(input, stored, &lead, is_resync && !needs_replay).await {
                 Err(Error::Fatal(_)) if needs_replay => {
                     is_lost = true;
-                    Vec::new()
+                    input.positions().into_iter().filter(|it| has_reached(&written, it.partition, it.offset)).collect()
                 }
                 positions => positions?,
             },
             None => self.seek_without_checkpoint(input).await?,
         };
-        let is_rewrite = needs_replay && self.settings.deletes_all.unwrap_or(is_lost);
+        let is_rewrite = is_resync && needs_replay && self.settings.deletes_all.unwrap_or(is_lost);
         if is_lost && !is_rewrite {
             self.warn(UNKNOWN_ROWS);
         }
@@ -373,13 +385,12 @@ impl Writer<'_> {
         if let Some(stored_files) = stored_files.as_ref().filter(|_| !needs_replay && has_written) {
             needs_replay = self.check_truncation(stored_files).await?;
         }
-        let is_continued = |it: &Checkpoint| (it.target_oid, &it.positions) == (self.target.relation.oid, &positions);
-        let is_continued = !is_lost && stored.as_ref().is_some_and(is_continued);
+        let is_continued = !is_lost && stored.as_ref().is_some_and(|it| it.positions == positions);
         foreign_rows.applied.start(&positions, is_continued.then_some(&lead));
         let drops_lead = !lead.positions.is_empty() && (needs_replay || !is_continued);
         if needs_replay {
             let Lead { positions: applied, waiting } = foreign_rows.applied.changes();
-            input.replay(applied, waiting).await?;
+            input.replay(applied, waiting, is_replaced).await?;
             positions.clear();
         }
         if drops_lead {
@@ -415,6 +426,24 @@ impl Writer<'_> {
         Ok(progress)
     }
 
+    /// A sink with a key replaces a lost one with the cluster's position, as that of another table. This is committed first,
+    /// since a replay resets the cluster's.
+    async fn read_checkpoint(&mut self, input: &mut dyn SinkInput) -> Result<Option<Checkpoint>> {
+        let (stored, positions) = (self.offsets.read(self.session.client().await?).await?, input.positions());
+        if stored.is_some() || positions.is_empty() || !self.target.has_key() {
+            return Ok(stored);
+        }
+        self.warn(&format!("{LOST_POSITION}, so the sink writes all rows that its topic has"));
+        let (cluster_id, resync_id) = (self.cx.cluster_id.to_owned(), self.table.resync_id);
+        let checkpoint = Checkpoint { cluster_id, target_oid: UNKNOWN_TABLE, resync_id, positions, writer_id: 0 };
+        let client = self.session.client().await?;
+        client.simple_query(BEGIN).await?;
+        self.offsets.replace(client, None, &checkpoint).await?;
+        self.offsets.set_lead(client, &Lead::default()).await?;
+        client.simple_query("COMMIT").await?;
+        Ok(Some(checkpoint))
+    }
+
     /// Warns if the table may have lost its rows, and returns whether to write them again.
     async fn check_truncation(&mut self, stored_files: &str) -> Result<bool> {
         let (name, has_key) = (self.target.relation.sql_name(), self.target.has_key());
@@ -443,12 +472,11 @@ impl Writer<'_> {
         lead: &Lead,
         is_resync: bool,
     ) -> Result<Vec<Position>> {
-        if stored.target_oid != self.target.relation.oid {
-            if self.target.has_key() {
-                self.warn("the table in PostgreSQL has been replaced, so the sink writes all its rows again");
-                return rewind(input).await;
-            }
-            self.warn("the table in PostgreSQL has been replaced, and receives only new rows");
+        if ![self.target.relation.oid, UNKNOWN_TABLE].contains(&stored.target_oid) {
+            self.warn(match self.target.has_key() {
+                true => "the table in PostgreSQL has been replaced, so the sink writes all its rows again",
+                false => "the table in PostgreSQL has been replaced, and receives only new rows",
+            });
         }
         // Clusters that were restored from the same point use the same epochs for different records.
         let is_of_other_restore = stored.cluster_id != self.cx.cluster_id
@@ -495,21 +523,20 @@ impl Writer<'_> {
         Ok(kept)
     }
 
-    /// The sink is new, or the database has lost its row. Starts over unless that repeats rows.
+    /// The sink is new, or has no key and the database has lost its row. Starts over unless that repeats rows.
     async fn seek_without_checkpoint(&mut self, input: &mut dyn SinkInput) -> Result<Vec<Position>> {
         let delivered = input.positions();
         if delivered.is_empty() {
             return Ok(delivered);
         }
-        let cause = "leat_offsets in PostgreSQL has lost the sink's position";
-        if self.target.has_key() || self.is_empty().await? {
-            self.warn(&format!("{cause}, so the sink writes all rows that its topic has"));
+        if self.is_empty().await? {
+            self.warn(&format!("{LOST_POSITION}, so the sink writes all rows that its topic has"));
             return rewind(input).await;
         }
         if self.table.resync_id == 0 {
-            return Err(self.needs_resync(cause));
+            return Err(self.needs_resync(LOST_POSITION));
         }
-        self.warn(&format!("{cause}, so rows may repeat or be missing"));
+        self.warn(&format!("{LOST_POSITION}, so rows may repeat or be missing"));
         Ok(delivered)
     }
 

@@ -171,26 +171,42 @@ impl Target {
 
     /// The changes for whose keys the table has rows.
     pub(super) async fn with_rows<'a>(&self, client: &mut Client, changes: &[&'a Change]) -> Result<Vec<&'a Change>> {
-        self.with_rows_where(client, changes, "true").await
+        self.with_rows_where(client, changes, &self.key(), "true").await
     }
 
-    /// `condition` is about the row `t`. An invalid key has no row.
+    /// The changes whose rows the table has, with the same values.
+    pub(super) async fn with_equal_rows<'a>(
+        &self,
+        client: &mut Client,
+        changes: &[&'a Change],
+    ) -> Result<Vec<&'a Change>> {
+        let (stored, values) = self.rows_as_text();
+        self.with_rows_where(client, changes, &Vec::from_iter(&self.bindings), &format!("{stored} = {values}")).await
+    }
+
+    /// The rows `t` and `b`, for a comparison, since not every type has an equality.
+    fn rows_as_text(&self) -> (String, String) {
+        let stored = list(&self.bindings, |it| format!("t.{}", it.sql_name()));
+        (format!("ROW({stored})::text"), format!("ROW({})::text", list(&self.bindings, Binding::sql_stored_value)))
+    }
+
+    /// `condition` is about the row `t`, and these `columns` of the change `b`. An invalid change has no row.
     async fn with_rows_where<'a>(
         &self,
         client: &mut Client,
         changes: &[&'a Change],
+        columns: &[&Binding],
         condition: &str,
     ) -> Result<Vec<&'a Change>> {
         if !self.has_key() || changes.is_empty() {
             return Ok(Vec::new());
         }
-        let (name, key) = (self.relation.sql_name(), self.key());
-        let (matches, rows) = (matches(&key), batch(&key));
+        let (name, matches, rows) = (self.relation.sql_name(), matches(&self.key()), batch(columns));
         let sql = format!("SELECT EXISTS (SELECT FROM {name} t WHERE {matches} AND ({condition})) FROM {rows}");
         let (mut parts, mut found) = (vec![changes], Vec::new());
         while let Some(part) = parts.pop() {
             let mut rows = None;
-            if let Ok(parameters) = key.iter().map(|binding| binding.encode(part)).collect() {
+            if let Ok(parameters) = columns.iter().map(|binding| binding.encode(part)).collect() {
                 client.simple_query("SAVEPOINT part").await?;
                 rows = match client.query_binary(&sql, parameters).await {
                     Err(error) if is_caused_by_rows(&error, part.len()) => None,

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use leat_connector_api::{Change, Error, Result};
 
-use super::{Binding, Outcome, Refusal, Target, batch, list, matches};
+use super::{Outcome, Refusal, Target, batch, matches};
 use crate::postgres::client::Client;
 
 /// What the table has for the key of an upsert.
@@ -52,13 +52,11 @@ impl Target {
     }
 
     async fn stored(&self, client: &mut Client, upserts: &[&Change], lock: &str) -> Result<Vec<Stored>> {
-        // As text, since not every type has an equality.
-        let stored = format!("ROW({})::text", list(&self.bindings, |it| format!("t.{}", it.sql_name())));
-        let values = list(&self.bindings, Binding::sql_stored_value);
+        let (stored, values) = self.rows_as_text();
         // It reveals an update whose values a trigger has changed to those that the row had.
         let location = if self.can_read_ctid { " || t.ctid" } else { "" };
         let sql = format!(
-            "SELECT (SELECT CASE {stored} WHEN ROW({values})::text THEN '' \
+            "SELECT (SELECT CASE {stored} WHEN {values} THEN '' \
              ELSE pg_catalog.hashtextextended({stored}{location}, 0)::text END FROM {} t WHERE {} LIMIT 1 {lock}) FROM {}",
             self.relation.sql_name(),
             matches(&self.key()),

@@ -57,7 +57,7 @@ impl Target {
         for _ in (0..).take_while(|&round| round < ROUNDS_MAX || start.elapsed() < SEARCH_TIME_MAX) {
             client.simple_query("SAVEPOINT trial; SET CONSTRAINTS ALL DEFERRED").await?;
             let refusals = self.bisect(client, &changes).await?.refusals;
-            let mut duplicates = self.with_rows_where(client, &changes, &conditions.join(" OR ")).await?;
+            let mut duplicates = self.with_rows_where(client, &changes, &self.key(), &conditions.join(" OR ")).await?;
             client.simple_query("ROLLBACK TO trial; RELEASE trial").await?;
             // A new row releases no value, so it gives way first.
             if duplicates.iter().any(|it| !updates.contains(&id(it))) {
