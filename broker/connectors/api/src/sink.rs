@@ -32,8 +32,8 @@ pub struct Change {
     pub key: Option<Bytes>,
     /// For a message sink, a JSON object of all columns. Otherwise the record's value. `None` for a deletion.
     pub value: Option<Bytes>,
-    /// This deletion has a whole row, and applies only if the target has just that. See [`SinkInput::replay`].
-    pub is_retraction: bool,
+    /// For a retraction, the deletion that it repeats if the target has just this `row`. See [`SinkInput::replay`].
+    pub retraction: Option<Position>,
 }
 
 /// An upsert that follows no other row of its key.

@@ -27,7 +27,7 @@ class Run:
         # Rows 0 and -1 show how far the sink has come. Two pipelines have no cuts, so they need one partition for that.
         source.create("t", "id int PRIMARY KEY, v text, step int, is_first boolean", "VALUES (0, 'a', 0, true), (-1, 'a', 0, false)")
         partitions, conditions = self.draw.choice([(1, ["true"]), (3, ["true"]), (1, ["is_first", "NOT is_first"])])
-        source.read("t", options=f", 'partitions'='{partitions}'")
+        source.read("t")
         self.db.execute(TARGET.format(refusal=self.draw.choice(["RETURN NULL", "RAISE EXCEPTION ''no''"])))
         options = f", 'partitions'='{partitions}', 'sink.buffer-flush.max-rows'='{self.draw.choice([1, 3, 1000])}'"
         self.sql(sink("o", "o", options) + "".join(f"INSERT INTO o SELECT id, v, step FROM t WHERE {it};" for it in conditions))

@@ -6,6 +6,7 @@ import shutil
 from ..leat import run_leat
 from ..wait import wait_until
 from .own_rows import copied, sink
+from .postgres_sink import produce
 from .postgres_source import Source
 from .rig import Rig
 
@@ -242,6 +243,33 @@ def test_a_replaced_table_loses_only_the_deleted_rows_of_the_sink(rig: Rig) -> N
         db.wait_rows("TABLE o ORDER BY 1", [(1, "mine"), (2, "b")])
 
 
+def test_a_deleted_row_of_a_restored_copy_waits_across_a_restart_and_goes_each_time(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("DELETE FROM t WHERE id = 1")
+    db.wait_rows("TABLE o", [(2, "b")])
+    for _ in range(2):
+        db.execute("""
+            DROP TABLE o; CREATE TABLE o (LIKE t INCLUDING INDEXES); INSERT INTO o VALUES (1, 'a');
+            CREATE TABLE child (id int REFERENCES o); INSERT INTO child VALUES (1)""")
+        db.wait_rows("TABLE o ORDER BY 1", [(1, "a"), (2, "b")])
+        leat.restart(1)
+        db.execute("DROP TABLE child")
+        db.wait_rows("TABLE o", [(2, "b")])
+
+
+def test_a_refused_row_after_an_untried_one_leaves_its_key_to_the_application(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    db.execute(f"CREATE TABLE o (id int PRIMARY KEY, v text); {NAMES}")
+    leat.sql(sink("o", "o", ", 'partitions'='1'"))
+    produce(leat, "o", (1, {"v": "a"}), (1, None), (2, {"v": "a"}), (1, {"v": "too long"}))
+    db.wait_rows("TABLE o", [(2, "a")])
+    db.execute("INSERT INTO o VALUES (1, 'mine')")
+    produce(leat, "o", (1, None), (2, None))
+    db.wait_rows("TABLE o", [(1, "mine")])
+
+
 def test_an_unreadable_record_does_not_make_a_protected_row_the_sinks(rig: Rig) -> None:
     db, leat = rig.db, Source(rig).leat
     db.execute("CREATE TABLE o (id int PRIMARY KEY, v int CHECK (v < 5)); INSERT INTO o VALUES (1, 0)")
@@ -249,6 +277,7 @@ def test_an_unreadable_record_does_not_make_a_protected_row_the_sinks(rig: Rig) 
         CREATE TABLE u (id INT, v INT, PRIMARY KEY (id) NOT ENFORCED)
             WITH ('connector'='upsert-kafka', 'topic'='u', 'key.format'='json', 'value.format'='json', 'partitions'='1')""")
     leat.sql(sink("o FROM u", "o"))
-    records = (1, "garbage"), (1, '{"id":1,"v":9}'), (1, None), (2, '{"id":2,"v":2}')
-    leat.command("produce", "u", "--input", "records", text="".join(json.dumps({"key": f'{{"id":{key}}}', "value": value}) + "\n" for key, value in records))
+    values = (1, "garbage"), (1, '{"id":1,"v":9}'), (1, None), (2, '{"id":2,"v":2}')
+    records = [{"key": f'{{"id":{key}}}', "value": value} for key, value in values]
+    leat.command("produce", "u", "--input", "records", text="".join(json.dumps(it) + "\n" for it in records))
     db.wait_rows("TABLE o ORDER BY 1", [(1, 0), (2, 2)])

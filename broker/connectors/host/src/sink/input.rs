@@ -225,8 +225,8 @@ impl<'a> Input<'a> {
             }
             match self.decoder.decode(&record, &mut change) {
                 Ok(true) => {
-                    if replayed == Replayed::Retracted {
-                        (change.value, change.is_retraction) = (None, true);
+                    if let Replayed::Retracted(deletion) = replayed {
+                        (change.value, change.retraction) = (None, Some(deletion));
                     }
                     progress.mark_read(change.position);
                     self.changes.push_back(change);

@@ -24,8 +24,8 @@ pub(super) struct Replay {
 /// What the applied records of a key end with.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct KeyEnd {
-    #[prost(int64, optional, tag = "1")]
-    last_deletion: Option<i64>,
+    #[prost(message, optional, tag = "1")]
+    last_deletion: Option<Position>,
     /// No row follows that deletion.
     #[prost(bool, tag = "2")]
     is_deleted: bool,
@@ -41,7 +41,8 @@ struct KeyEnd {
 pub(super) enum Replayed {
     Delivered,
     Omitted,
-    Retracted,
+    /// With the position of the deletion.
+    Retracted(Position),
 }
 
 impl Replay {
@@ -69,9 +70,10 @@ impl Replay {
                     match delivery {
                         Delivery::Skipped => {}
                         Delivery::Unchanged if record.value.is_none() => {
-                            (end.last_deletion, end.is_deleted) = (Some(record.offset), true);
-                            end.is_refused = waiting.contains(&(partition, record.offset))
-                                || rejections.contains(undecoded(record).position)?;
+                            let position = undecoded(record).position;
+                            (end.last_deletion, end.is_deleted) = (Some(position), true);
+                            end.is_refused =
+                                waiting.contains(&(partition, record.offset)) || rejections.contains(position)?;
                         }
                         Delivery::Unchanged | Delivery::Replaced(_) => {
                             (end.is_deleted, end.is_refused) = (false, false)
@@ -100,10 +102,12 @@ impl Replay {
 
     pub(super) fn decide(&mut self, record: &ConsumerRecord) -> Result<Replayed> {
         let Some(end) = self.key_end_of(record)? else { return Ok(Replayed::Delivered) };
-        Ok(match end.last_deletion.filter(|it| record.offset <= *it) {
+        Ok(match end.last_deletion.filter(|it| record.offset <= it.offset) {
             None => Replayed::Delivered,
-            Some(deletion) if record.offset == deletion && end.is_refused => Replayed::Delivered,
-            Some(_) if self.retracts && end.is_deleted && record.value.is_some() => Replayed::Retracted,
+            Some(deletion) if record.offset == deletion.offset && end.is_refused => Replayed::Delivered,
+            Some(deletion) if self.retracts && end.is_deleted && record.value.is_some() => {
+                Replayed::Retracted(deletion)
+            }
             Some(_) => Replayed::Omitted,
         })
     }

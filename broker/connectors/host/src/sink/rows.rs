@@ -43,7 +43,7 @@ struct InputReader {
 pub(super) fn undecoded(record: &ConsumerRecord) -> Change {
     let position = Position { partition: record.partition, offset: record.offset, leader_epoch: record.leader_epoch };
     let (key, value) = (record.key.clone(), record.value.clone());
-    Change { position, timestamp_ms: record.timestamp, row: Vec::new(), key, value, is_retraction: false }
+    Change { position, timestamp_ms: record.timestamp, row: Vec::new(), key, value, retraction: None }
 }
 
 impl<'a> RowDecoder<'a> {

@@ -146,12 +146,21 @@ impl ForeignRows {
         Ok(())
     }
 
-    /// Follows the `changes` that are not among the sorted `refused` ones.
+    /// Follows the last change of each key that is not among the sorted `refused` ones.
     pub(super) fn note_applied(&mut self, changes: &[Change], refused: &[&Change]) {
-        for change in changes.iter().filter(|it| refused.binary_search_by_key(&id(it), |it| id(it)).is_err()) {
+        if self.keys.is_empty() && !self.repeats_deletions {
+            return;
+        }
+        let applied = changes.iter().filter(|it| refused.binary_search_by_key(&id(it), |it| id(it)).is_err());
+        let mut seen = HashSet::new();
+        for change in applied.rev().filter(|it| seen.insert(&it.key)) {
             if change.value.is_some() {
                 self.is_changed |= !self.keys.is_empty() && hash(change).is_some_and(|key| self.keys.remove(&key));
-            } else if self.repeats_deletions && self.is_replayed(change) && !self.is_full() {
+            } else if self.repeats_deletions
+                && change.retraction.is_none()
+                && self.is_replayed(change)
+                && !self.is_full()
+            {
                 // The next replay must not repeat it.
                 self.is_changed |= hash(change).is_some_and(|key| self.keys.insert(key));
             }

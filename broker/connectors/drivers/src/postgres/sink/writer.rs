@@ -166,7 +166,7 @@ impl Writer<'_> {
             if changes.is_some() || is_due {
                 self.session.client().await?.simple_query(BEGIN).await?;
                 if let Some(changes) = changes {
-                    self.write(input, &mut progress, &changes).await?;
+                    self.write(input, &mut progress, changes).await?;
                 }
                 while input.is_within_cut() && !self.is_full(&progress) {
                     self.write_next(input, &mut progress).await?;
@@ -194,7 +194,7 @@ impl Writer<'_> {
     /// In the open transaction, which PostgreSQL would end if it were idle for long.
     async fn write_next(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
         match self.next(input).await? {
-            Some(changes) => self.write(input, progress, &changes).await,
+            Some(changes) => self.write(input, progress, changes).await,
             None => Ok(self.session.client().await?.simple_query("SELECT").await.map(drop)?),
         }
     }
@@ -217,19 +217,28 @@ impl Writer<'_> {
         )
     }
 
-    async fn write(&mut self, input: &mut dyn SinkInput, progress: &mut Progress, changes: &[Change]) -> Result<()> {
-        progress.reached.advance(changes);
-        let retractions = Vec::from_iter(changes.iter().filter(|it| it.is_retraction));
+    async fn write(
+        &mut self,
+        input: &mut dyn SinkInput,
+        progress: &mut Progress,
+        mut changes: Vec<Change>,
+    ) -> Result<()> {
+        progress.reached.advance(&changes);
+        self.resolve_retractions(&mut changes).await?;
+        self.target.drop_superseded(&mut self.waiting, &changes);
+        self.target.drop_superseded(&mut progress.deferred, &changes);
+        changes.retain(|change| !progress.lead.has_applied(id(change)));
+        self.apply(input, progress, &changes, Pass::First).await
+    }
+
+    /// Keeps those whose rows the table has. They get the positions of their deletions, at which they may wait or be rejected.
+    async fn resolve_retractions(&mut self, changes: &mut Vec<Change>) -> Result<()> {
+        let retractions = Vec::from_iter(changes.iter().filter(|it| it.retraction.is_some()));
         let outdated = self.target.with_equal_rows(self.session.client().await?, &retractions).await?;
         let outdated: HashSet<_> = outdated.into_iter().map(id).collect();
-        let is_relevant = |change: &&Change| !change.is_retraction || outdated.contains(&id(change));
-        let relevant = (!retractions.is_empty()).then(|| Vec::from_iter(changes.iter().filter(is_relevant).cloned()));
-        let changes = relevant.as_deref().unwrap_or(changes);
-        self.target.drop_superseded(&mut self.waiting, changes);
-        self.target.drop_superseded(&mut progress.deferred, changes);
-        let is_new = |change: &&Change| !progress.lead.has_applied(id(change));
-        let new = changes.iter().any(|it| !is_new(&it)).then(|| Vec::from_iter(changes.iter().filter(is_new).cloned()));
-        self.apply(input, progress, new.as_deref().unwrap_or(changes), Pass::First).await
+        changes.retain(|it| it.retraction.is_none() || outdated.contains(&id(it)));
+        changes.iter_mut().for_each(|it| it.position = it.retraction.unwrap_or(it.position));
+        Ok(())
     }
 
     async fn retry(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
@@ -390,7 +399,7 @@ impl Writer<'_> {
         let drops_lead = !lead.positions.is_empty() && (needs_replay || !is_continued);
         if needs_replay {
             let Lead { positions: applied, waiting } = foreign_rows.applied.changes();
-            input.replay(applied, waiting, is_replaced).await?;
+            input.replay(applied, waiting, (is_replaced || is_lost) && !is_rewrite).await?;
             positions.clear();
         }
         if drops_lead {
