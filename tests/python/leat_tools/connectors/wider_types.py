@@ -369,3 +369,16 @@ def test_a_pipeline_that_is_migrated_during_the_change_gets_the_new_columns(rig:
                 break
         leat.wait_rows(f"SELECT id FROM s{digits} ORDER BY id", db.execute("SELECT id FROM t ORDER BY 1"))
         leat.sql(f"DROP TABLE s{digits}")
+
+
+def test_resync_waits_until_a_recomputation_has_ended(rig: Rig) -> None:
+    query = "SELECT t.u, SUM(u.n / t.n) FROM t JOIN u ON u.id = t.u GROUP BY t.u"
+    pipelines, db = Pipelines(rig, "int", {"ratio": query}), rig.db
+    db.execute("UPDATE t SET id = id + 1000, n = 0 WHERE u < 3")
+    rig.leat.wait_rows("SELECT n FROM sums WHERE u = 1", [[0]])
+    pipelines.widen("numeric(14, 2)")
+    wait_until("the source is replaced", lambda: any("has got new columns" in log for log in rig.logs().values()))
+    rig.leat.sql("RESUME ratio RESYNC")
+    wait_until("the old rows are kept", lambda: any("keeps the old rows" in log for log in rig.logs().values()))
+    db.execute("DELETE FROM t WHERE u = 2; UPDATE t SET n = 5")
+    pipelines.check()

@@ -21,7 +21,7 @@ use crate::{Failure, cleanup, read_your_writes, restart, topics};
 /// How long `RESYNC` waits for the pipelines of a sink to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often it asks a source that has halted.
+/// How often it looks again at a source that has halted, or at a recomputation.
 const HALTED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How soon a broker repeats a failed correction, or notices that it leads the metadata.
@@ -63,7 +63,9 @@ pub(super) async fn delete_old_rows(pipelines: &Pipelines, sink: &str) -> Option
 async fn try_delete_old_rows(pipelines: &Pipelines, sink: &str) -> Result<bool, Failure> {
     let image = pipelines.server.image();
     let Some(topic) = keyed_topic(pipelines, &image, sink) else { return Ok(false) };
-    if image.pipeline_writing_to(topic.id).is_none() || !has_old_rows(pipelines, &image, topic).await? {
+    if image.pipeline_writing_to(topic.id).is_none()
+        || !(is_recomputed(&image, topic) || has_old_rows(pipelines, &image, topic).await?)
+    {
         return Ok(false);
     }
     if image.level() < SQL_REVISION_LEVEL {
@@ -95,10 +97,17 @@ async fn catch_up_writers(pipelines: &Pipelines, topic: &Topic) -> Result<Arc<Im
             }
         }
         let current = pipelines.server.image();
-        if !all.iter().any(|it| current.has_ended(it.statement.number, &it.statement.name)) {
+        if result.is_ok() && is_recomputed(&image, topic) {
+            tokio::time::sleep(HALTED_INTERVAL).await;
+        } else if !all.iter().any(|it| current.has_ended(it.statement.number, &it.statement.name)) {
             return result.map(|()| image);
         }
     }
+}
+
+/// Whether a pipeline computes the topic's rows again. Until that ends, those of its predecessors count as its own.
+fn is_recomputed(image: &Image, topic: &Topic) -> bool {
+    image.statements().any(|it| it.recomputes && it.topics.as_ref().is_some_and(|it| it.output == topic.id))
 }
 
 /// Waits until a pipeline has written all rows that its sources have, after their snapshots.
