@@ -32,7 +32,8 @@ pub struct Change {
     pub key: Option<Bytes>,
     /// For a message sink, a JSON object of all columns. Otherwise the record's value. `None` for a deletion.
     pub value: Option<Bytes>,
-    /// For a retraction, the deletion that it repeats if the target has just this `row`. See [`SinkInput::replay`].
+    /// For a retraction, the deletion that it repeats if the target has just this `row`, or for any row if it is that
+    /// deletion itself. See [`SinkInput::replay`].
     pub retraction: Option<Position>,
 }
 
@@ -70,7 +71,8 @@ pub trait SinkInput {
     /// that ends a key's records is repeated if it was rejected, or if its partition and offset are among the `waiting` ones.
     /// Once it has caught up, the driver stores positions that are not before `applied`.
     ///
-    /// For a target that may be an older copy, it `retracts` each row of the keys that end deleted.
+    /// For a target that may be an older copy, it `retracts` each row of the keys that end deleted. If the sink may have
+    /// taken over their rows from a dump, it retracts any row.
     async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>, retracts: bool) -> Result<()>;
 
     /// Waits for at least one change. The changes of a key are in order, and their size is bounded.

@@ -9,6 +9,7 @@ from .own_rows import copied, sink
 from .postgres_sink import produce
 from .postgres_source import Source
 from .rig import Rig
+from .waiting_rows import small_broker
 
 NAMES = """
     CREATE TABLE names (v text PRIMARY KEY); INSERT INTO names VALUES ('a'), ('b'), ('mine');
@@ -110,13 +111,13 @@ def test_a_row_stays_the_sinks_after_a_skipped_deletion_and_a_kill(rig: Rig) -> 
 
 
 def test_a_cut_that_is_committed_in_parts_frees_only_the_keys_that_it_omits(rig: Rig) -> None:
-    source, db, leat = Source(rig), rig.db, rig.leat
+    source, db, leat = small_broker(rig), rig.db, rig.leat
     source.create("t", "id int PRIMARY KEY, v text, filler text", "VALUES (1, 'a', ''), (2, 'a', '')")
     source.read("t")
     db.execute(f"CREATE TABLE o (LIKE t INCLUDING INDEXES); {NAMES}")
     leat.sql(sink("o", "o", ", 'sink.buffer-flush.max-rows'='10', 'partitions'='1'") + "INSERT INTO o SELECT * FROM t")
     db.wait_rows("SELECT count(*) FROM o", [(2,)])
-    # More than 8 MiB wait between the deletion of row 1 and its new row.
+    # More rows than fit wait between the deletion of row 1 and its new row.
     db.execute("""
         DELETE FROM t; INSERT INTO t SELECT n, 'late', repeat('x', 200000) FROM generate_series(100, 169) n;
         INSERT INTO t VALUES (1, 'too long', '')""")
@@ -257,6 +258,34 @@ def test_a_deleted_row_of_a_restored_copy_waits_across_a_restart_and_goes_each_t
         leat.restart(1)
         db.execute("DROP TABLE child")
         db.wait_rows("TABLE o", [(2, "b")])
+
+
+def test_an_older_copy_loses_the_deleted_rows_of_a_dump_that_a_pipeline_continues(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    db.execute("INSERT INTO o TABLE t; INSERT INTO o VALUES (9, 'mine'); CREATE TABLE dump AS TABLE o")
+    leat.sql("INSERT INTO o SELECT * FROM t START FROM LATEST")
+    db.execute("UPDATE t SET v = 'c' WHERE id = 2")
+    db.wait_rows("SELECT v FROM o WHERE id = 2", [("c",)])
+    db.execute("DELETE FROM t; INSERT INTO t VALUES (3, 'a')")
+    db.wait_rows("TABLE o ORDER BY 1", [(3, "a"), (9, "mine")])
+    for _ in range(2):
+        db.execute("DROP TABLE o; CREATE TABLE o (LIKE t INCLUDING INDEXES); INSERT INTO o TABLE dump")
+        db.wait_rows("TABLE o ORDER BY 1", [(3, "a"), (9, "mine")])
+
+
+def test_an_older_copy_loses_the_rows_of_which_an_input_has_only_tombstones(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, v text); INSERT INTO o VALUES (1, 'dump')")
+    leat.sql("""
+        CREATE TABLE u (id INT, v STRING, PRIMARY KEY (id) NOT ENFORCED)
+            WITH ('connector'='upsert-kafka', 'topic'='u', 'key.format'='json', 'value.format'='json', 'partitions'='1')""")
+    leat.sql(sink("o FROM u", "o"))
+    values = (1, None), (2, '{"id":2,"v":"a"}'), (2, None), (3, '{"id":3,"v":"a"}')
+    records = [{"key": f'{{"id":{key}}}', "value": value} for key, value in values]
+    leat.command("produce", "u", "--input", "records", text="".join(json.dumps(it) + "\n" for it in records))
+    db.wait_rows("TABLE o", [(3, "a")])
+    db.execute("DROP TABLE o; CREATE TABLE o (id int PRIMARY KEY, v text); INSERT INTO o VALUES (1, 'dump'), (2, 'mine')")
+    db.wait_rows("TABLE o ORDER BY 1", [(2, "mine"), (3, "a")])
 
 
 def test_a_refused_row_after_an_untried_one_leaves_its_key_to_the_application(rig: Rig) -> None:

@@ -17,7 +17,7 @@ use leat_state::Backend;
 use super::cut::Cuts;
 use super::progress::{Progress, next_offset, set_position};
 use super::rejections::RejectionIndex;
-use super::replay::{Replay, Replayed};
+use super::replay::{OwnRows, Replay, Replayed};
 use super::rows::{RowDecoder, undecoded};
 use super::writers::{Delivery, Writers};
 use super::written_keys::WrittenKeys;
@@ -227,6 +227,7 @@ impl<'a> Input<'a> {
                 Ok(true) => {
                     if let Replayed::Retracted(deletion) = replayed {
                         (change.value, change.retraction) = (None, Some(deletion));
+                        self.replayed.as_mut().map_or(Ok(()), |it| it.note_retraction(&record))?;
                     }
                     progress.mark_read(change.position);
                     self.changes.push_back(change);
@@ -353,7 +354,8 @@ impl SinkInput for Input<'_> {
     }
 
     async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>, retracts: bool) -> Result<()> {
-        let (mut replay, has_level_6) = (Replay::new(self.task, applied, retracts), self.has_level_6());
+        let retraction = retracts.then(|| OwnRows::of(self.task, &self.progress.topic, &self.decoder));
+        let (mut replay, has_level_6) = (Replay::new(self.task, applied, retraction), self.has_level_6());
         self.rejections.update(self.task, &self.progress.rejected_topic).await?;
         self.writers.iter_mut().for_each(Writers::clear);
         let writers = self.writers.as_mut().filter(|_| has_level_6);

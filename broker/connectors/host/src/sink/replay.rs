@@ -13,12 +13,38 @@ use super::writers::{Delivery, Writers};
 use crate::key_set::KeySet;
 use crate::state::unreadable;
 use crate::task::Task;
+use crate::topic::Topic;
 
 pub(super) struct Replay {
     pub(super) applied: Vec<Position>,
-    retracts: bool,
+    retraction: Option<OwnRows>,
     /// Each [`KeyEnd`] that is not the default.
     keys: KeySet,
+}
+
+/// Which row of a deleted key is the sink's, in a target that may be an older copy.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OwnRows {
+    /// One that the topic has.
+    Written,
+    /// Or any if the topic has none. A sink with `FROM` applies such a tombstone when it starts, too.
+    WrittenOrUnknown,
+    /// Its pipelines may continue a dump, whose rows the topic never had.
+    All,
+}
+
+impl OwnRows {
+    pub(super) fn of(task: &Task, topic: &Topic, decoder: &RowDecoder<'_>) -> OwnRows {
+        if !decoder.has_own_topic() {
+            return OwnRows::WrittenOrUnknown;
+        }
+        let catalog = task.pipelines.catalog(&task.server.image());
+        let mut graphs = catalog.writers(topic.id).map(|it| it.plan.as_ref().and_then(|it| it.graph())).peekable();
+        match graphs.peek().is_some() && graphs.all(|it| it.is_some_and(|it| it.may_continue_dump())) {
+            true => OwnRows::All,
+            false => OwnRows::Written,
+        }
+    }
 }
 
 /// What the applied records of a key end with.
@@ -35,6 +61,9 @@ struct KeyEnd {
     /// The last record, if it needs a repair.
     #[prost(int64, optional, tag = "4")]
     unrepaired: Option<i64>,
+    /// The replay has retracted a row.
+    #[prost(bool, tag = "5")]
+    has_retraction: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,8 +75,8 @@ pub(super) enum Replayed {
 }
 
 impl Replay {
-    pub(super) fn new(task: &Task, applied: &[Position], retracts: bool) -> Replay {
-        Replay { applied: applied.to_vec(), retracts, keys: KeySet::new(task.pipelines.backend.clone()) }
+    pub(super) fn new(task: &Task, applied: &[Position], retraction: Option<OwnRows>) -> Replay {
+        Replay { applied: applied.to_vec(), retraction, keys: KeySet::new(task.pipelines.backend.clone()) }
     }
 
     /// Reads the applied records. `writers` must not have read any.
@@ -102,14 +131,27 @@ impl Replay {
 
     pub(super) fn decide(&mut self, record: &ConsumerRecord) -> Result<Replayed> {
         let Some(end) = self.key_end_of(record)? else { return Ok(Replayed::Delivered) };
-        Ok(match end.last_deletion.filter(|it| record.offset <= it.offset) {
-            None => Replayed::Delivered,
-            Some(deletion) if record.offset == deletion.offset && end.is_refused => Replayed::Delivered,
-            Some(deletion) if self.retracts && end.is_deleted && record.value.is_some() => {
-                Replayed::Retracted(deletion)
-            }
-            Some(_) => Replayed::Omitted,
-        })
+        let Some(deletion) = end.last_deletion.filter(|it| record.offset <= it.offset) else {
+            return Ok(Replayed::Delivered);
+        };
+        let is_deletion = record.offset == deletion.offset;
+        let is_retracted = match self.retraction.filter(|_| end.is_deleted) {
+            _ if is_deletion && end.is_refused => return Ok(Replayed::Delivered),
+            None => false,
+            Some(OwnRows::Written) => record.value.is_some(),
+            Some(OwnRows::WrittenOrUnknown) => record.value.is_some() || (is_deletion && !end.has_retraction),
+            Some(OwnRows::All) => is_deletion,
+        };
+        Ok(if is_retracted { Replayed::Retracted(deletion) } else { Replayed::Omitted })
+    }
+
+    /// A record that was to be retracted has turned out to be a row.
+    pub(super) fn note_retraction(&mut self, record: &ConsumerRecord) -> Result<()> {
+        let Some(key) = record.key.as_ref().filter(|_| self.retraction == Some(OwnRows::WrittenOrUnknown)) else {
+            return Ok(());
+        };
+        let end = KeyEnd { has_retraction: true, ..self.key_end(key)? };
+        self.keys.set_value(key, Some(&end.encode_to_vec()))
     }
 
     /// Whether a later record has made the repair of this one unnecessary.

@@ -38,9 +38,18 @@ impl Graph {
 
     /// Whether it writes a record for each upsert that it reads, even one that changes no result.
     pub fn passes_upserts(&self) -> bool {
+        !self.limits.writes_only_changes && self.writes_upserts()
+    }
+
+    /// Whether it passes on all deletions to a connector, also those of rows that it has not written.
+    pub fn may_continue_dump(&self) -> bool {
+        self.limits.writes_only_changes && !self.limits.deletes_only_own_rows && self.writes_upserts()
+    }
+
+    fn writes_upserts(&self) -> bool {
         let columns = self.deletion_columns();
         let sinks = self.nodes.iter().filter(|node| matches!(node.kind, NodeKind::Sink(_)));
-        !self.limits.writes_only_changes && sinks.flat_map(|node| &node.inputs).any(|&it| !columns[it].is_empty())
+        sinks.flat_map(|node| &node.inputs).any(|&it| !columns[it].is_empty())
     }
 
     /// Its limits if its output is a connector's.

@@ -63,10 +63,13 @@ impl Applied {
         cut_ends: Option<&[i64]>,
     ) -> bool {
         let previous = self.partial_cuts.clone();
+        // A replay has yet to repeat those.
+        let unread = self.changes.waiting.iter().filter(|it| !has_reached(reached, it.0, it.1));
+        let waiting = BTreeSet::from_iter(unread.chain(waiting).copied());
         self.partial_cuts.retain(|(partition, _, end)| !has_reached(reached, *partition, end - 1));
         if let Some(ends) = cut_ends {
             // A deletion that an earlier run left waiting may have been omitted too.
-            let ended = self.changes.waiting.difference(waiting).filter(|it| !has_reached(&self.read, it.0, it.1));
+            let ended = self.changes.waiting.difference(&waiting).filter(|it| !has_reached(&self.read, it.0, it.1));
             let new = reached.iter().map(|it| {
                 let applied = self.changes.positions.iter().find(|applied| applied.partition == it.partition);
                 (it.partition, applied.map_or(0, |applied| applied.offset + 1)..it.offset + 1)
@@ -81,7 +84,7 @@ impl Applied {
             }
         }
         advance_to(&mut self.changes.positions, reached);
-        self.changes.waiting.clone_from(waiting);
+        self.changes.waiting = waiting;
         self.read = reached.to_vec();
         self.partial_cuts != previous
     }

@@ -30,6 +30,8 @@ pub(super) struct ForeignRows {
     /// Up to these, a replay may lack the earlier records of a key, whose rows the sink has written.
     pub(super) replayed: Vec<Position>,
     pub(super) applied: Applied,
+    /// Until a replay ends, whether it retracts. It is stored only if the replay is committed in parts.
+    pub(super) replay_retracts: Option<bool>,
     pub(super) is_changed: bool,
     /// This run has started with a replay, which repeats the deletions that were refused.
     pub(super) repeats_deletions: bool,

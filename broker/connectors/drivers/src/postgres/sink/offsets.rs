@@ -193,12 +193,15 @@ impl Offsets {
     pub(super) async fn foreign_rows(&self, client: &mut Client) -> Result<ForeignRows> {
         let sql = format!("SELECT positions, files FROM {} WHERE id = $1", self.name);
         let row = client.query(&sql, &[&self.foreign_rows_id]).await?.pop().unwrap_or_default();
-        let (keys, partial_cuts) = serde_json::from_str(row.text(1)).unwrap_or_default();
-        Ok(ForeignRows::new(keys, decode(row.text(0)).unwrap_or_default(), partial_cuts))
+        let (keys, partial_cuts, replay_retracts) = serde_json::from_str(row.text(1)).unwrap_or_default();
+        let mut rows = ForeignRows::new(keys, decode(row.text(0)).unwrap_or_default(), partial_cuts);
+        rows.replay_retracts = replay_retracts;
+        Ok(rows)
     }
 
     pub(super) async fn set_foreign_rows(&self, client: &mut Client, rows: &ForeignRows) -> Result<()> {
-        let lists = serde_json::to_string(&(&rows.keys, &rows.applied.partial_cuts)).unwrap_or_default();
+        let lists = (&rows.keys, &rows.applied.partial_cuts, rows.replay_retracts);
+        let lists = serde_json::to_string(&lists).unwrap_or_default();
         self.set_further_row(client, &self.foreign_rows_id, &rows.replayed, &lists).await
     }
 

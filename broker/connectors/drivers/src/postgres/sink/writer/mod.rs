@@ -1,6 +1,7 @@
 //! The transactions of a running sink.
 
 mod start;
+mod waiting;
 
 use std::collections::HashSet;
 use std::num::NonZeroUsize;
@@ -12,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::files;
 use super::foreign_rows::{FOREIGN_ROWS_MAX, ForeignRows};
-use super::offsets::{Checkpoint, Lead, Offsets};
+use super::offsets::{Checkpoint, Lead, Offsets, advance_to};
 use super::pool::Session;
 use super::target_table::{Target, id};
 
@@ -21,8 +22,6 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const TRUNCATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often changes are tried again that wait for a referenced row or a partition.
 const WAITING_INTERVAL: Duration = Duration::from_secs(1);
-/// Once those take this much, the sink reads no further ones.
-const WAITING_BYTES_MAX: usize = 8 << 20;
 /// Further changes are applied at once.
 const DEFERRED_BYTES_MAX: usize = 8 << 20;
 const BATCH_ROWS_MAX: usize = 10_000;
@@ -82,15 +81,14 @@ struct Progress {
     committed: Vec<Position>,
     /// After all changes that were written or are waiting.
     reached: Checkpoint,
-    /// As committed. Its positions are empty if the database has none.
+    /// As of the last commit. Its positions are empty if nothing is applied beyond the checkpoint.
     lead: Lead,
+    has_stored_lead: bool,
     foreign_rows: ForeignRows,
     /// The changes that are applied at the end of the transaction, since the order within a cut is arbitrary: those that
     /// conflict with another row, and deletions that could cascade to a row which is about to move.
     deferred: Vec<(Change, String)>,
     deferred_bytes: usize,
-    /// Since the last acknowledgement.
-    rejected_count: usize,
 }
 
 impl Progress {
@@ -100,12 +98,16 @@ impl Progress {
             committed,
             reached,
             stored,
+            has_stored_lead: !lead.positions.is_empty(),
             lead,
             foreign_rows,
             deferred: Vec::new(),
             deferred_bytes: 0,
-            rejected_count: 0,
         }
+    }
+
+    fn is_replaying(&self) -> bool {
+        self.foreign_rows.replay_retracts.is_some()
     }
 
     /// Returns false if too many are deferred.
@@ -134,13 +136,11 @@ impl Writer<'_> {
         }
         loop {
             self.session.release();
-            self.cx.reporter.blocked(self.table.id, self.waiting_reason().as_deref());
-            let changes = if self.is_full(&progress) {
-                sleep(WAITING_INTERVAL).await;
-                None
-            } else {
-                self.next(input).await?
-            };
+            let has_room = self.check_waiting(input);
+            if !self.waiting.is_empty() {
+                sleep(self.commit_interval().max(if has_room { Duration::ZERO } else { WAITING_INTERVAL })).await;
+            }
+            let changes = if has_room { self.next(input).await? } else { None };
             if checked_at.elapsed() >= TRUNCATION_CHECK_INTERVAL {
                 // A missing table may be about to be created again, so only a write fails for it.
                 if files::list(self.session.client().await?, &name).await?.is_some_and(|current| current != files) {
@@ -156,9 +156,7 @@ impl Writer<'_> {
                 if let Some(changes) = changes {
                     self.write(input, &mut progress, changes).await?;
                 }
-                while input.is_within_cut() && !self.is_full(&progress) {
-                    self.write_next(input, &mut progress).await?;
-                }
+                self.write_rest(input, &mut progress).await?;
                 let start = Instant::now();
                 if is_due {
                     self.retry(input, &mut progress).await?;
@@ -179,30 +177,23 @@ impl Writer<'_> {
         timeout(interval, input.next(self.settings.batch_rows)).await.ok().transpose()
     }
 
-    /// In the open transaction, which PostgreSQL would end if it were idle for long.
-    async fn write_next(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
-        match self.next(input).await? {
-            Some(changes) => self.write(input, progress, changes).await,
-            None => Ok(self.session.client().await?.simple_query("SELECT").await.map(drop)?),
+    /// Continues the open transaction to the end of its cut, or of a replay, so that readers never see a key's earlier rows.
+    /// It ends early if no more changes can wait, since another sink may wait for those that are written.
+    async fn write_rest(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
+        while (input.is_within_cut() || (progress.is_replaying() && !input.has_caught_up()))
+            && self.check_waiting(input)
+        {
+            match self.next(input).await? {
+                Some(changes) => self.write(input, progress, changes).await?,
+                // PostgreSQL ends a transaction that is idle for long.
+                None => drop(self.session.client().await?.simple_query("SELECT").await?),
+            }
+            // Safe before the commit: a replay that fails starts over.
+            if progress.is_replaying() && self.waiting.is_empty() && progress.deferred.is_empty() {
+                input.acknowledge_all();
+            }
         }
-    }
-
-    fn is_full(&self, progress: &Progress) -> bool {
-        let bytes = |(change, reason): &(Change, String)| reason.len() + change.value.as_ref().map_or(0, |it| it.len());
-        self.waiting.iter().map(bytes).sum::<usize>() >= WAITING_BYTES_MAX
-            || (!self.waiting.is_empty() && progress.rejected_count >= BATCH_ROWS_MAX)
-    }
-
-    fn waiting_reason(&self) -> Option<String> {
-        self.waiting.first().map(|(_, reason)| self.describe_wait(reason))
-    }
-
-    fn describe_wait(&self, reason: &str) -> String {
-        format!(
-            "it waits for another row or a partition: {reason}. To reject such rows instead, run ALTER TABLE {} SET \
-             ('sink.retry-references'='false')",
-            self.table.name
-        )
+        Ok(())
     }
 
     async fn write(
@@ -221,10 +212,11 @@ impl Writer<'_> {
 
     /// Keeps those whose rows the table has. They get the positions of their deletions, at which they may wait or be rejected.
     async fn resolve_retractions(&mut self, changes: &mut Vec<Change>) -> Result<()> {
-        let retractions = Vec::from_iter(changes.iter().filter(|it| it.retraction.is_some()));
+        let needs_equal_row = |it: &Change| it.retraction.is_some_and(|deletion| deletion != it.position);
+        let retractions = Vec::from_iter(changes.iter().filter(|it| needs_equal_row(it)));
         let outdated = self.target.with_equal_rows(self.session.client().await?, &retractions).await?;
         let outdated: HashSet<_> = outdated.into_iter().map(id).collect();
-        changes.retain(|it| it.retraction.is_none() || outdated.contains(&id(it)));
+        changes.retain(|it| !needs_equal_row(it) || outdated.contains(&id(it)));
         changes.iter_mut().for_each(|it| it.position = it.retraction.unwrap_or(it.position));
         Ok(())
     }
@@ -295,13 +287,12 @@ impl Writer<'_> {
             {
                 // The later rows could not be written again without repeating them.
                 true if !self.target.has_key() => return Err(Error::Transient(self.describe_wait(&refusal.reason))),
-                true => waiting.push((change.clone(), refusal.reason)),
+                true => waiting.push((waiting::detached(change), refusal.reason)),
                 false => rejections.push((change, refusal.reason)),
             }
         }
         self.target.drop_superseded(&mut waiting, batch);
         self.waiting.append(&mut waiting);
-        progress.rejected_count += rejections.len();
         for &index in &self.table.primary_key {
             if rejections.iter().any(|(change, _)| matches!(change.row[index], Value::Null)) {
                 let column = &self.table.columns[index].name;
@@ -313,6 +304,13 @@ impl Writer<'_> {
     }
 
     async fn commit(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
+        let was_replaying = progress.is_replaying();
+        if was_replaying && input.has_caught_up() {
+            // A successor must not read the last records that the replay has omitted.
+            advance_to(&mut progress.reached.positions, &progress.foreign_rows.applied.changes().positions);
+            self.store_position(input, progress).await?;
+            progress.foreign_rows.replay_retracts = None;
+        }
         if self.target.cascades && !progress.deferred.is_empty() {
             // Rows move away before their parents are deleted.
             self.waiting.extend(progress.deferred.extract_if(.., |(change, _)| change.value.is_some()));
@@ -323,28 +321,30 @@ impl Writer<'_> {
             let deferred = Vec::from_iter(progress.deferred.drain(..).map(|(change, _)| change));
             self.apply(input, progress, &deferred, Pass::Last).await?;
         }
-        let client = self.session.client().await?;
-        if !self.waiting.is_empty() {
+        let (client, is_replaying) = (self.session.client().await?, progress.is_replaying());
+        if !self.waiting.is_empty() || is_replaying {
             let before = Checkpoint { positions: progress.committed.clone(), ..progress.stored.clone() };
             self.offsets.replace(client, Some(&progress.stored), &before).await?;
             progress.stored = before;
         }
-        let had_lead = !progress.lead.positions.is_empty();
         let waiting = self.waiting.iter().map(|(change, _)| change.position);
-        if progress.lead.update(&progress.reached.positions, waiting) || had_lead {
-            self.offsets.set_lead(client, &progress.lead).await?;
-        }
+        let has_lead = progress.lead.update(&progress.reached.positions, waiting) || is_replaying;
         let ForeignRows { applied, is_changed, .. } = &mut progress.foreign_rows;
-        if applied.advance(&progress.reached.positions, &progress.lead.waiting, input.cut_ends())
-            | std::mem::take(is_changed)
-        {
+        *is_changed |= applied.advance(&progress.reached.positions, &progress.lead.waiting, input.cut_ends());
+        if std::mem::replace(&mut progress.has_stored_lead, has_lead) || has_lead {
+            // A successor starts the replay over, and must know what the table had before it.
+            self.offsets.set_lead(client, if is_replaying { applied.changes() } else { &progress.lead }).await?;
+        }
+        if std::mem::take(is_changed) || was_replaying {
             self.offsets.set_foreign_rows(client, &progress.foreign_rows).await?;
         }
         client.simple_query("COMMIT").await?;
         progress.committed.clone_from(&progress.stored.positions);
         if self.waiting.is_empty() {
             input.acknowledge_all();
-            progress.rejected_count = 0;
+        }
+        if was_replaying {
+            self.cx.reporter.snapshotting(self.table.id, is_replaying);
         }
         Ok(())
     }

@@ -19,6 +19,9 @@ const UNKNOWN_TABLE: u32 = 0;
 const UNKNOWN_ROWS: &str = "RESYNC writes all rows again, but rows that the sink's topic has lost remain in PostgreSQL; \
     if you empty the table there, the sink fills it again";
 
+const OLDER_COPY: &str = "if the table is an older copy, it keeps deleted rows whose records compaction has removed; \
+    delete the sink's rows there and run RESYNC, or truncate it, and the sink fills it again";
+
 const REFERENCES: &str = "SELECT conname FROM pg_catalog.pg_constraint WHERE confrelid = $1 AND conrelid <> $1 LIMIT 1";
 
 impl Writer<'_> {
@@ -50,7 +53,11 @@ impl Writer<'_> {
         let is_rewrite = is_resync && needs_replay && self.settings.deletes_all.unwrap_or(is_lost);
         if is_lost && !is_rewrite {
             self.warn(UNKNOWN_ROWS);
+        } else if is_replaced && needs_replay && !is_rewrite && !self.is_empty().await? {
+            self.warn(OLDER_COPY);
         }
+        let unfinished_replay = foreign_rows.replay_retracts.take();
+        needs_replay |= unfinished_replay.is_some();
         let has_written = !positions.is_empty() || !lead.positions.is_empty();
         if let Some(stored_files) = stored_files.as_ref().filter(|_| !needs_replay && has_written) {
             needs_replay = self.check_truncation(stored_files).await?;
@@ -60,7 +67,10 @@ impl Writer<'_> {
         let drops_lead = !lead.positions.is_empty() && (needs_replay || !is_continued);
         if needs_replay {
             let Lead { positions: applied, waiting } = foreign_rows.applied.changes();
-            input.replay(applied, waiting, (is_replaced || is_lost) && !is_rewrite).await?;
+            let retracts = (is_replaced || is_lost || unfinished_replay == Some(true)) && !is_rewrite;
+            self.session.release();
+            input.replay(applied, waiting, retracts).await?;
+            foreign_rows.replay_retracts = Some(retracts);
             positions.clear();
         }
         if drops_lead {
@@ -76,7 +86,11 @@ impl Writer<'_> {
             lead,
             foreign_rows,
         );
-        if stored.as_ref() != Some(&progress.stored) || stored_files.as_deref() != Some(files) || drops_lead {
+        if stored.as_ref() != Some(&progress.stored)
+            || stored_files.as_deref() != Some(files)
+            || drops_lead
+            || needs_replay
+        {
             let client = self.session.client().await?;
             client.simple_query(BEGIN).await?;
             self.offsets.replace(client, stored.as_ref(), &progress.stored).await?;
@@ -88,11 +102,13 @@ impl Writer<'_> {
                 self.delete_all().await?;
             }
             if needs_replay {
-                self.replay(input, &mut progress).await?;
+                self.cx.reporter.running();
+                self.cx.reporter.snapshotting(self.table.id, true);
+                self.write_rest(input, &mut progress).await?;
             }
             self.commit(input, &mut progress).await?;
         }
-        self.cx.reporter.snapshotting(self.table.id, false);
+        self.cx.reporter.snapshotting(self.table.id, progress.is_replaying());
         Ok(progress)
     }
 
@@ -231,29 +247,6 @@ impl Writer<'_> {
         client.simple_query(&delete).await?;
         client.set_timeout(Some(TIMEOUT));
         Ok(())
-    }
-
-    /// Writes the topic in the open transaction, so that readers never see a key's earlier rows.
-    async fn replay(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
-        self.cx.reporter.running();
-        self.cx.reporter.snapshotting(self.table.id, true);
-        while !input.has_caught_up() {
-            // What they refer to may have been written since.
-            if self.is_full(progress) {
-                self.retry(input, progress).await?;
-            }
-            if let Some(reason) = self.waiting_reason().filter(|_| self.is_full(progress)) {
-                return Err(Error::Transient(reason));
-            }
-            self.write_next(input, progress).await?;
-            // Safe before the commit: a replay that fails starts over.
-            if self.waiting.is_empty() && progress.deferred.is_empty() {
-                input.acknowledge_all();
-            }
-        }
-        // A successor must not read the last records that the replay has omitted.
-        advance_to(&mut progress.reached.positions, &progress.foreign_rows.applied.changes().positions);
-        self.store_position(input, progress).await
     }
 
     /// False if the sink has no permission to read the table.
