@@ -2,13 +2,14 @@
 
 import json
 import shutil
+from uuid import UUID
 
 from ..leat import run_leat
 from ..wait import wait_until
 from .own_rows import copied, sink
 from .postgres_sink import produce
 from .postgres_source import Source
-from .rig import Rig
+from .rig import Brokers, Rig
 from .waiting_rows import small_broker
 
 NAMES = """
@@ -166,26 +167,97 @@ def test_the_records_that_a_resync_omits_count_as_delivered(rig: Rig) -> None:
     assert "stay in topic o" not in str(leat.notices), leat.notices
 
 
-def test_a_database_that_has_passed_a_waiting_row_can_be_ahead_of_a_restored_cluster(rig: Rig) -> None:
+def test_a_resync_repeats_no_waiting_deletion_that_release_0_4_has_since_applied(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    db.execute("CREATE TABLE child (id int REFERENCES o)")
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("INSERT INTO child VALUES (1); DELETE FROM t WHERE id = 1; UPDATE t SET v = 'c'")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "a"), (2, "c")])
+    leat.sql("PAUSE o")
+    sink_id = leat.wait_state("o", "paused")["id"]
+    # That release advances the sink's first row, and knows no other.
+    db.execute(f"""
+        DELETE FROM child; DELETE FROM o; INSERT INTO o VALUES (1, 'mine');
+        UPDATE leat_offsets SET positions = (SELECT positions FROM leat_offsets WHERE id = '{UUID(int=UUID(sink_id).int ^ (2**128 - 1))}')
+        WHERE id = '{sink_id}'""")
+    leat.sql("RESUME o RESYNC")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "mine"), (2, "c")])
+
+
+def backed_up_sink(rig: Rig, options: str = "") -> Brokers:
     (rig.directory / "store").mkdir()
-    store = f"file://{rig.directory}/store"
-    db, leat = rig.db, rig.brokers(settings={"leat.remote.url": store, "leat.connector.secret.key": "k" * 32})
-    db.execute(f"CREATE TABLE o (id int PRIMARY KEY, v text); {NAMES}")
-    leat.sql(f"CREATE TABLE o WITH ('connector'='jdbc', 'table-name'='o', 'partitions'='1', {db.options()}); INSERT INTO o VALUES (1, 'late')")
+    leat = rig.brokers(settings={"leat.remote.url": f"file://{rig.directory}/store", "leat.connector.secret.key": "k" * 32})
+    rig.db.execute(f"CREATE TABLE o (id int PRIMARY KEY, v text); {NAMES}")
+    leat.sql(f"CREATE TABLE o WITH ('connector'='jdbc', 'table-name'='o', 'partitions'='1'{options}, {rig.db.options()})")
+    return leat
+
+
+def restore(rig: Rig, leat: Brokers) -> None:
+    leat.stop(1)
+    shutil.rmtree(data := leat.directory / "node-1")
+    store, voters = f"file://{rig.directory}/store", f"1@127.0.0.1:{leat.ports[1].peers}"
+    run_leat("restore", "--from", store, "--data-dir", data, "--node-id", 1, "--cluster-id", "second", "--voters", voters)
+    leat.start(1)
+    leat.wait_state("o", "paused")
+
+
+def test_a_database_that_has_passed_a_waiting_row_can_be_ahead_of_a_restored_cluster(rig: Rig) -> None:
+    db, leat = rig.db, backed_up_sink(rig)
+    leat.sql("INSERT INTO o VALUES (1, 'late')")
     leat.wait_state("o", "retrying")
     leat.command("backup")
     leat.sql("INSERT INTO o VALUES (2, 'a')")
     db.wait_rows("TABLE o", [(2, "a")])
-    leat.stop(1)
-    shutil.rmtree(data := leat.directory / "node-1")
-    run_leat("restore", "--from", store, "--data-dir", data, "--node-id", 1, "--cluster-id", "second", "--voters", f"1@127.0.0.1:{leat.ports[1].peers}")
-    leat.start(1)
-    leat.wait_state("o", "paused")
+    restore(rig, leat)
     db.execute("INSERT INTO names VALUES ('late')")
     leat.sql("INSERT INTO o VALUES (3, 'a'); RESUME o")
     assert "RESUME o RESYNC" in leat.wait_state("o", "failed")["error"]
     leat.sql("RESUME o RESYNC")
     db.wait_rows("TABLE o ORDER BY 1", [(1, "late"), (3, "a")])
+
+
+def test_a_database_that_is_ahead_loses_only_the_deleted_rows_of_the_sink(rig: Rig) -> None:
+    db, leat = rig.db, backed_up_sink(rig, ", 'sink.resync.delete-all'='false'")
+    produce(leat, "o", (1, {"v": "a"}), (2, {"v": "a"}), (1, None), (2, None), (3, {"v": "a"}))
+    db.wait_rows("TABLE o", [(3, "a")])
+    # This stores the position.
+    leat.sql("PAUSE o")
+    leat.restart(1)
+    leat.command("backup")
+    produce(leat, "o", (1, {"v": "a"}))
+    db.wait_rows("SELECT id FROM o ORDER BY 1", [(1,), (3,)])
+    db.execute("INSERT INTO o VALUES (2, 'mine')")
+    restore(rig, leat)
+    leat.sql("RESUME o RESYNC")
+    db.wait_rows("TABLE o ORDER BY 1", [(2, "mine"), (3, "a")])
+
+
+def test_a_failed_row_frees_its_key_after_the_skipped_deletion_of_another_pipeline(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.add("t")
+    source.create("u", "id int PRIMARY KEY, n int", "VALUES (2, 1)")
+    source.read("u")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, v text CHECK (length(v) < 5))")
+    leat.sql(sink("o", "o", ", 'partitions'='1'") + "INSERT INTO o SELECT * FROM t WHERE id = 1 AND v <> 'gone'")
+    leat.sql("INSERT INTO o SELECT t.id, CAST(t.id / u.n AS STRING) FROM t JOIN u USING (id)")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("INSERT INTO u VALUES (1, 1)")
+    db.wait_rows("SELECT v FROM o WHERE id = 1", [("1",)])
+    db.execute("UPDATE u SET n = 0 WHERE id = 1")
+    leat.sql("PAUSE o")
+    db.execute("UPDATE t SET v = 'gone' WHERE id = 1")
+    wait_until("the first tombstone is written", lambda: leat.consume("o")[-1]["value"] is None)
+    db.execute("DELETE FROM u WHERE id = 1")
+    wait_until("the second one follows", lambda: leat.consume("o")[-2]["value"] is None)
+    leat.sql("RESUME o")
+    db.wait_rows("SELECT id FROM o", [(2,)])
+    db.execute("INSERT INTO o VALUES (1, 'mine'); UPDATE t SET v = 'too long' WHERE id = 1")
+    wait_until("the update is refused", lambda: any("23514" in str(it) for it in leat.consume("o-rejected")))
+    db.execute("DELETE FROM t WHERE id = 1")
+    leat.wait_rows("SELECT id FROM o", [(2,)])
+    db.execute("DELETE FROM t")
+    db.wait_rows("TABLE o", [(1, "mine")])
 
 
 def move_key(rig: Rig, value: str) -> None:
