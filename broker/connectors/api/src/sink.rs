@@ -1,6 +1,6 @@
 //! What a sink reads.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -72,7 +72,7 @@ pub trait SinkInput {
     /// Once it has caught up, the driver stores positions that are not before `applied`.
     ///
     /// For a target that may be an older copy, it `retracts` each row of the keys that end deleted. If the sink may have
-    /// taken over their rows from a dump, it retracts any row.
+    /// taken over rows from a dump, it retracts any row of a key that has none in the topic.
     async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>, retracts: bool) -> Result<()>;
 
     /// Waits for at least one change. The changes of a key are in order, and their size is bounded.
@@ -96,6 +96,10 @@ pub trait SinkInput {
     /// Those of the changes last returned whose keys are known to have had no row before, or none since a deletion that was
     /// not rejected. The first call reads each of their partitions from the start.
     async fn first_of_their_keys(&mut self, changes: &[Change]) -> Result<Vec<FirstRow>>;
+
+    /// The partitions and offsets of those upserts among the changes whose keys have a further change to come. It reads the
+    /// rest of their partitions; until [`SinkInput::next`] returns again, a further call reads only what was appended.
+    async fn superseded(&mut self, changes: &[&Change]) -> Result<HashSet<(i32, i64)>>;
 
     /// These changes, and those before them, need no more delivery. This is stored within a second.
     fn acknowledge(&mut self, changes: &[Change]);

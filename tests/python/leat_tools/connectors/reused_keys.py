@@ -336,13 +336,13 @@ def test_an_older_copy_loses_the_deleted_rows_of_a_dump_that_a_pipeline_continue
     db, leat = rig.db, copied(rig).leat
     db.execute("INSERT INTO o TABLE t; INSERT INTO o VALUES (9, 'mine'); CREATE TABLE dump AS TABLE o")
     leat.sql("INSERT INTO o SELECT * FROM t START FROM LATEST")
-    db.execute("UPDATE t SET v = 'c' WHERE id = 2")
-    db.wait_rows("SELECT v FROM o WHERE id = 2", [("c",)])
+    db.execute("INSERT INTO t VALUES (4, 'a'); INSERT INTO dump VALUES (4, 'mine')")
+    db.wait_rows("SELECT v FROM o WHERE id = 4", [("a",)])
     db.execute("DELETE FROM t; INSERT INTO t VALUES (3, 'a')")
     db.wait_rows("TABLE o ORDER BY 1", [(3, "a"), (9, "mine")])
     for _ in range(2):
         db.execute("DROP TABLE o; CREATE TABLE o (LIKE t INCLUDING INDEXES); INSERT INTO o TABLE dump")
-        db.wait_rows("TABLE o ORDER BY 1", [(3, "a"), (9, "mine")])
+        db.wait_rows("TABLE o ORDER BY 1", [(3, "a"), (4, "mine"), (9, "mine")])
 
 
 def test_an_older_copy_loses_the_rows_of_which_an_input_has_only_tombstones(rig: Rig) -> None:

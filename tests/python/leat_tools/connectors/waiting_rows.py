@@ -6,6 +6,7 @@ from .rig import Rig
 
 # 20 MB, in few rows.
 WIDE, COUNT = "repeat('x', 200000)", 100
+NAMES = "CREATE TABLE names (v text PRIMARY KEY); INSERT INTO names VALUES ('a')"
 
 
 def test_rows_wait_for_a_parent_that_is_far_ahead_in_the_same_table(rig: Rig) -> None:
@@ -20,18 +21,49 @@ def test_rows_wait_for_a_parent_that_is_far_ahead_in_the_same_table(rig: Rig) ->
 
 
 def test_rows_that_have_since_moved_wait_for_no_deleted_parent(rig: Rig) -> None:
-    db, leat = rig.db, copied(rig, "id int PRIMARY KEY, v text, filler text").leat
-    db.execute("CREATE TABLE names (v text PRIMARY KEY); INSERT INTO names VALUES ('a'), ('b'); ALTER TABLE o ADD FOREIGN KEY (v) REFERENCES names")
-    leat.sql("PAUSE o; INSERT INTO o SELECT * FROM t")
-    db.execute(f"INSERT INTO t SELECT n + 2, 'gone', {WIDE} FROM generate_series(1, {3 * COUNT}) n")
-    leat.wait_rows("SELECT COUNT(*) FROM o", [(3 * COUNT + 2,)])
-    db.execute("UPDATE t SET v = 'a', filler = ''")
-    leat.wait_rows("SELECT COUNT(*) FROM o WHERE v <> 'a'", [(0,)])
+    source, db, leat = small_broker(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, v text, filler text", "VALUES (0, 'b', '')")
+    source.read("t")
+    db.execute(f"{NAMES}; CREATE TABLE o (LIKE t INCLUDING INDEXES, FOREIGN KEY (v) REFERENCES names)")
+    leat.sql(sink("o", "o", ", 'partitions'='1'") + "PAUSE o; INSERT INTO o SELECT * FROM t")
+    db.execute(f"INSERT INTO t SELECT n, 'gone', {WIDE} FROM generate_series(1, {COUNT}) n")
+    leat.wait_rows("SELECT COUNT(*) FROM o", [(COUNT + 1,)])
+    db.execute("DELETE FROM t WHERE id % 2 = 1; UPDATE t SET v = 'a', filler = '' WHERE id <> 2")
+    leat.wait_rows("SELECT COUNT(*) FROM o WHERE v <> 'a'", [(1,)])
     for resume in "RESUME o", "RESUME o RESYNC":
         db.execute("DELETE FROM o")
         leat.sql(resume)
-        db.wait_rows("SELECT v, count(*) FROM o GROUP BY v", [("a", 3 * COUNT + 2)])
-        leat.wait_state("o", "running")
+        db.wait_rows("SELECT v, count(*) FROM o GROUP BY v", [("a", COUNT // 2)])
+    db.execute("INSERT INTO names VALUES ('gone')")
+    db.wait_rows("SELECT id FROM o WHERE v <> 'a'", [(2,)])
+
+
+def test_many_waiting_rows_hold_up_neither_new_ones_nor_a_chain_among_them(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, parent int", "SELECT n, n + 1 FROM generate_series(1, 3000) n")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, parent int REFERENCES o)")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT * FROM t")
+    db.execute("INSERT INTO t VALUES (-1, -2), (0, NULL)")
+    db.wait_rows("SELECT id FROM o", [(0,)])
+    db.execute("INSERT INTO o VALUES (-2, NULL)")
+    db.wait_rows("SELECT count(*) FROM o", [(3,)])
+    db.execute("INSERT INTO t VALUES (3001, 1)")
+    db.wait_rows("SELECT count(*) FROM o", [(3004,)])
+
+
+def test_a_commit_that_the_database_loses_while_a_row_waits_is_repeated(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    db.execute(f"{NAMES}; ALTER TABLE o ADD FOREIGN KEY (v) REFERENCES names")
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("TABLE o", [(1, "a")])
+    leat.wait_state("o", "retrying")
+    db.execute("CREATE TABLE saved AS TABLE leat_offsets; INSERT INTO t VALUES (3, 'a')")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("""
+        LOCK leat_offsets; DELETE FROM o WHERE id = 3; DELETE FROM leat_offsets; INSERT INTO leat_offsets TABLE saved;
+        INSERT INTO names VALUES ('b')""")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "a"), (2, "b"), (3, "a")])
 
 
 def test_rejected_rows_do_not_hold_up_those_after_a_waiting_one(rig: Rig) -> None:
@@ -105,3 +137,43 @@ def test_a_resync_in_parts_repeats_no_deletion_after_a_kill_and_loses_none(rig: 
     leat.restart(1)
     db.execute("UPDATE t SET v = 'late' WHERE id = 0")
     db.wait_rows("SELECT id, v FROM o ORDER BY 1", [(-1, "mine"), (0, "late")])
+
+
+def test_a_refill_in_parts_waits_for_the_change_that_frees_a_unique_value(rig: Rig) -> None:
+    source, db, leat = small_broker(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, v text, u text, filler text", "VALUES (-2, 'a', 'x', '')")
+    source.read("t")
+    db.execute(f"""
+        {NAMES}, ('late'); CREATE TABLE o (LIKE t INCLUDING INDEXES, UNIQUE (u), FOREIGN KEY (v) REFERENCES names)""")
+    leat.sql(sink("o", "o", ", 'partitions'='1'") + "INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(1,)])
+    db.execute(f"""
+        INSERT INTO t VALUES (-1, 'a', 'x', ''); INSERT INTO t SELECT n, 'late', NULL, {WIDE} FROM generate_series(1, {COUNT}) n;
+        UPDATE t SET u = 'y' WHERE id = -2""")
+    db.wait_rows("SELECT count(*) FROM o", [(COUNT + 2,)])
+    db.execute("TRUNCATE o; DELETE FROM names WHERE v = 'late'")
+    source.waits("o", "leat.memory.bytes")
+    db.wait_rows("SELECT id FROM o", [(-2,)])
+    db.execute("INSERT INTO names VALUES ('late')")
+    db.wait_rows("SELECT id, u FROM o WHERE id < 0 ORDER BY 1", [(-2, "y"), (-1, "x")])
+
+
+def test_a_refill_in_parts_deletes_each_row_of_an_older_copy_once(rig: Rig) -> None:
+    source, db, leat = small_broker(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, v text, filler text", "VALUES (0, 'a', '')")
+    source.read("t")
+    create = "CREATE TABLE o (LIKE t INCLUDING INDEXES, FOREIGN KEY (v) REFERENCES names)"
+    db.execute(f"{NAMES}, ('late'); {create}")
+    leat.sql(sink("o", "o", ", 'partitions'='1'") + "INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(1,)])
+    db.execute(f"INSERT INTO t SELECT n, 'late', {WIDE} FROM generate_series(1, {COUNT}) n; INSERT INTO t VALUES (-1, 'a', '')")
+    db.wait_rows("SELECT count(*) FROM o", [(COUNT + 2,)])
+    db.execute("DELETE FROM t WHERE id <= 0")
+    db.wait_rows("SELECT count(*) FROM o", [(COUNT,)])
+    db.execute(f"DROP TABLE o; DELETE FROM names WHERE v = 'late'; {create}; INSERT INTO o VALUES (0, 'a', ''), (-1, 'a', '')")
+    db.wait_rows("SELECT id FROM o", [(-1,)])
+    leat.sql("PAUSE o")
+    leat.wait_state("o", "paused")
+    db.execute("INSERT INTO o VALUES (0, 'a', ''); INSERT INTO names VALUES ('late')")
+    leat.sql("RESUME o")
+    db.wait_rows("SELECT min(id), count(*) FROM o", [(0, COUNT + 1)])

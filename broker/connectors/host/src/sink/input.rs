@@ -19,6 +19,7 @@ use super::progress::{Progress, next_offset, set_position};
 use super::rejections::RejectionIndex;
 use super::replay::{OwnRows, Replay, Replayed};
 use super::rows::{RowDecoder, undecoded};
+use super::superseded::Lookahead;
 use super::writers::{Delivery, Writers};
 use super::written_keys::WrittenKeys;
 use crate::clients::{END_CHECK_INTERVAL, unavailable};
@@ -43,6 +44,7 @@ pub(super) struct Input<'a> {
     /// For a topic of its own with a key.
     writers: Option<Writers<'a>>,
     written_keys: WrittenKeys,
+    lookahead: Option<Lookahead<'a>>,
     reservation: Reservation,
     driver_buffers: Reservation,
     /// The end offsets at the last seek, or of the current cut, that the consumer has not reached.
@@ -79,6 +81,7 @@ impl<'a> Input<'a> {
             rejections: RejectionIndex::default(),
             undecodable: Vec::new(),
             written_keys: WrittenKeys::default(),
+            lookahead: None,
             reservation: task.account.reservation(),
             driver_buffers: task.account.reservation(),
             unread_ends: Vec::new(),
@@ -378,6 +381,7 @@ impl SinkInput for Input<'_> {
         let runs = changes.chunk_by(|one, next| one.position.partition == next.position.partition);
         runs.filter_map(<[Change]>::last).for_each(|last| set_position(&mut self.returned.0, last.position));
         self.returned.1 += count as u64;
+        self.lookahead = None;
         self.end_replay();
         Ok(changes)
     }
@@ -405,6 +409,13 @@ impl SinkInput for Input<'_> {
         self.written_keys
             .first_rows((self.task, self.progress), (&mut self.decoder, &mut self.rejections), changes, has_repairs)
             .await
+    }
+
+    async fn superseded(&mut self, changes: &[&Change]) -> Result<HashSet<(i32, i64)>> {
+        let (task, progress, has_writers) = (self.task, self.progress, self.writers.is_some() && self.has_level_6());
+        let new = || Lookahead::new(has_writers.then(|| Writers::new(task, &progress.topic)));
+        let lookahead = self.lookahead.get_or_insert_with(new);
+        lookahead.superseded((task, progress), (&mut self.decoder, &self.table.primary_key), changes).await
     }
 
     fn acknowledge(&mut self, changes: &[Change]) {

@@ -8,6 +8,7 @@ mod reinsertions;
 mod rejections;
 mod replay;
 mod rows;
+mod superseded;
 mod writers;
 mod written_keys;
 

@@ -27,10 +27,8 @@ pub(super) struct Replay {
 pub(super) enum OwnRows {
     /// One that the topic has.
     Written,
-    /// Or any if the topic has none. A sink with `FROM` applies such a tombstone when it starts, too.
+    /// Or any if the topic has none. The sink may continue a dump, and applies such a tombstone when it first reads it.
     WrittenOrUnknown,
-    /// Its pipelines may continue a dump, whose rows the topic never had.
-    All,
 }
 
 impl OwnRows {
@@ -41,7 +39,7 @@ impl OwnRows {
         let catalog = task.pipelines.catalog(&task.server.image());
         let mut graphs = catalog.writers(topic.id).map(|it| it.plan.as_ref().and_then(|it| it.graph())).peekable();
         match graphs.peek().is_some() && graphs.all(|it| it.is_some_and(|it| it.may_continue_dump())) {
-            true => OwnRows::All,
+            true => OwnRows::WrittenOrUnknown,
             false => OwnRows::Written,
         }
     }
@@ -140,7 +138,6 @@ impl Replay {
             None => false,
             Some(OwnRows::Written) => record.value.is_some(),
             Some(OwnRows::WrittenOrUnknown) => record.value.is_some() || (is_deletion && !end.has_retraction),
-            Some(OwnRows::All) => is_deletion,
         };
         Ok(if is_retracted { Replayed::Retracted(deletion) } else { Replayed::Omitted })
     }

@@ -43,7 +43,9 @@ impl Graph {
 
     /// Whether it passes on all deletions to a connector, also those of rows that it has not written.
     pub fn may_continue_dump(&self) -> bool {
-        self.limits.writes_only_changes && !self.limits.deletes_only_own_rows && self.writes_upserts()
+        // Its predecessor may have written all rows.
+        let has_savepoint = self.sources().any(|source| matches!(source.start, StartPosition::Savepoint(_)));
+        self.limits.writes_only_changes && !self.limits.deletes_only_own_rows && !has_savepoint && self.writes_upserts()
     }
 
     fn writes_upserts(&self) -> bool {

@@ -86,7 +86,9 @@ async fn catch_up_writers(pipelines: &Pipelines, topic: &Topic) -> Result<Arc<Im
         let catalog = pipelines.catalog(&image);
         let writers = Vec::from_iter(catalog.writers(topic.id));
         if writers.is_empty() || Instant::now() >= deadline {
-            return Err(conflict("its pipelines have changed meanwhile; repeat this".to_owned()));
+            let cause =
+                if is_recomputed(&image, topic) { "still compute their rows again" } else { "have changed meanwhile" };
+            return Err(conflict(format!("its pipelines {cause}; repeat this")));
         }
         let (all, mut result) = (catalog.with_upstream(writers.clone()), Ok(()));
         for entry in &all {

@@ -2,15 +2,13 @@
 //! so the sink must not delete it.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::pin::pin;
-use std::time::Duration;
 
 use leat_connector_api::{Change, Position, Result, SinkInput};
 use ring::digest::{SHA256, digest};
-use tokio::time::timeout;
 
 use super::applied::{Applied, PartialCut};
 use super::offsets::{advance_to, has_reached};
+use super::pool::keep_alive;
 use super::target_table::{Target, id};
 use crate::postgres::client::Client;
 
@@ -20,8 +18,13 @@ pub(super) const FOREIGN_ROWS_MAX: usize = 100_000;
 /// Keys that have no row yet are added only up to this number.
 const ABSENT_ROWS_MAX: usize = 10_000;
 
-/// PostgreSQL ends a transaction that is idle for long.
-const PING_INTERVAL: Duration = Duration::from_secs(5);
+/// A replay that has not ended. It is stored only if it is committed in parts.
+#[derive(Debug, Default)]
+pub(super) struct Replay {
+    pub(super) retracts: bool,
+    /// The retractions up to these are not repeated.
+    pub(super) committed: Vec<Position>,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct ForeignRows {
@@ -30,8 +33,7 @@ pub(super) struct ForeignRows {
     /// Up to these, a replay may lack the earlier records of a key, whose rows the sink has written.
     pub(super) replayed: Vec<Position>,
     pub(super) applied: Applied,
-    /// Until a replay ends, whether it retracts. It is stored only if the replay is committed in parts.
-    pub(super) replay_retracts: Option<bool>,
+    pub(super) replay: Option<Replay>,
     pub(super) is_changed: bool,
     /// This run has started with a replay, which repeats the deletions that were refused.
     pub(super) repeats_deletions: bool,
@@ -128,17 +130,9 @@ impl ForeignRows {
                 continue;
             }
             if self.first_changes.is_none() {
-                let mut lookup = pin!(input.first_of_their_keys(batch));
-                while self.first_changes.is_none() {
-                    match timeout(PING_INTERVAL, &mut lookup).await {
-                        Ok(first) => {
-                            let first = first?.into_iter().filter(|it| self.applied.has_no_row_before(it));
-                            self.first_changes =
-                                Some(first.map(|it| (it.position.partition, it.position.offset)).collect())
-                        }
-                        Err(_) => drop(client.simple_query("SELECT").await?),
-                    }
-                }
+                let first = keep_alive(client, input.first_of_their_keys(batch)).await?;
+                let first = first.into_iter().filter(|it| self.applied.has_no_row_before(it));
+                self.first_changes = Some(first.map(|it| (it.position.partition, it.position.offset)).collect());
             }
             if self.first_changes.as_ref().is_some_and(|it| it.contains(&id(change))) {
                 self.keys.extend(hash(change));

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use leat_connector_api::{Change, Error, Position, Result, Table};
 
-use super::foreign_rows::ForeignRows;
+use super::foreign_rows::{ForeignRows, Replay};
 use super::schema;
 use crate::postgres::client::{Client, quote_identifier};
 use crate::postgres::types::TableName;
@@ -173,35 +173,51 @@ impl Offsets {
         let values: Vec<_> = [new].into_iter().chain(old).flat_map(Checkpoint::parameters).collect();
         let parameters: Vec<_> = [&self.id, &self.connector].into_iter().chain(&values).map(String::as_str).collect();
         if client.query(&sql, &parameters).await?.is_empty() {
-            return Err(Error::Transient(format!("the position in {name} has changed; the sink continues from there")));
+            return Err(self.position_has_changed());
         }
         Ok(())
     }
 
-    pub(super) async fn lead(&self, client: &mut Client) -> Result<Lead> {
-        let sql = format!("SELECT positions, files FROM {} WHERE id = $1", self.name);
-        let row = client.query(&sql, &[&self.lead_id]).await?.pop().unwrap_or_default();
-        let parts = decode(row.text(0)).zip(serde_json::from_str(row.text(1)).ok());
-        Ok(parts.map_or_else(Lead::default, |(positions, waiting)| Lead { positions, waiting }))
+    fn position_has_changed(&self) -> Error {
+        Error::Transient(format!("the position in {} has changed; the sink continues from there", self.name))
     }
 
-    pub(super) async fn set_lead(&self, client: &mut Client, lead: &Lead) -> Result<()> {
+    /// With the version of its row, unless it is empty.
+    pub(super) async fn lead(&self, client: &mut Client) -> Result<(Lead, Option<String>)> {
+        let sql = format!("SELECT positions, files, xmin FROM {} WHERE id = $1", self.name);
+        let row = client.query(&sql, &[&self.lead_id]).await?.pop().unwrap_or_default();
+        let parts = decode(row.text(0)).zip(serde_json::from_str(row.text(1)).ok());
+        let lead = parts.map_or_else(Lead::default, |(positions, waiting)| Lead { positions, waiting });
+        let version = (!lead.positions.is_empty()).then(|| row.text(2).to_owned());
+        Ok((lead, version))
+    }
+
+    /// Fails if its row has another `version`. Returns the new one.
+    pub(super) async fn set_lead(&self, client: &mut Client, version: Option<&str>, lead: &Lead) -> Result<String> {
+        let sql = format!("SELECT xmin FROM {} WHERE id = $1", self.name);
+        if version.is_some() && client.query(&sql, &[&self.lead_id]).await?.pop().unwrap_or_default().get(0) != version
+        {
+            return Err(self.position_has_changed());
+        }
         let waiting = serde_json::to_string(&lead.waiting).unwrap_or_default();
-        self.set_further_row(client, &self.lead_id, &lead.positions, &waiting).await
+        self.set_further_row(client, &self.lead_id, &lead.positions, &waiting).await?;
+        Ok(client.query(&sql, &[&self.lead_id]).await?.pop().unwrap_or_default().text(0).to_owned())
     }
 
     pub(super) async fn foreign_rows(&self, client: &mut Client) -> Result<ForeignRows> {
         let sql = format!("SELECT positions, files FROM {} WHERE id = $1", self.name);
         let row = client.query(&sql, &[&self.foreign_rows_id]).await?.pop().unwrap_or_default();
-        let (keys, partial_cuts, replay_retracts) = serde_json::from_str(row.text(1)).unwrap_or_default();
+        let (keys, partial_cuts, replay): (_, _, Option<(bool, String)>) =
+            serde_json::from_str(row.text(1)).unwrap_or_default();
         let mut rows = ForeignRows::new(keys, decode(row.text(0)).unwrap_or_default(), partial_cuts);
-        rows.replay_retracts = replay_retracts;
+        rows.replay =
+            replay.map(|(retracts, committed)| Replay { retracts, committed: decode(&committed).unwrap_or_default() });
         Ok(rows)
     }
 
     pub(super) async fn set_foreign_rows(&self, client: &mut Client, rows: &ForeignRows) -> Result<()> {
-        let lists = (&rows.keys, &rows.applied.partial_cuts, rows.replay_retracts);
-        let lists = serde_json::to_string(&lists).unwrap_or_default();
+        let replay = rows.replay.as_ref().map(|it| (it.retracts, encode(&it.committed)));
+        let lists = serde_json::to_string(&(&rows.keys, &rows.applied.partial_cuts, replay)).unwrap_or_default();
         self.set_further_row(client, &self.foreign_rows_id, &rows.replayed, &lists).await
     }
 

@@ -17,6 +17,7 @@ const CONNECTIONS_MAX: usize = 3;
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection that was not needed for this long is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+const PING_INTERVAL: Duration = Duration::from_secs(5);
 
 thread_local! {
     /// A connection belongs to the runtime of its thread.
@@ -110,6 +111,17 @@ impl<'a> Session<'a> {
             self.pool.released_at.set(Instant::now());
             drop(permit);
             self.pool.shrink();
+        }
+    }
+}
+
+/// Waits for other work within a transaction, which PostgreSQL would end if it were idle for long.
+pub(super) async fn keep_alive<T>(client: &mut Client, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let mut work = std::pin::pin!(work);
+    loop {
+        match timeout(PING_INTERVAL, &mut work).await {
+            Ok(result) => return result,
+            Err(_) => drop(client.simple_query("SELECT").await?),
         }
     }
 }

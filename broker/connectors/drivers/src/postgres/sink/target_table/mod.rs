@@ -239,8 +239,16 @@ impl Target {
         Ok(unapplied.changes())
     }
 
+    /// Whether the changes would succeed together. It changes nothing.
+    pub(super) async fn would_accept(&self, client: &mut Client, changes: &[&Change]) -> Result<bool> {
+        client.simple_query("SAVEPOINT part").await?;
+        let outcome = self.apply(client, changes).await?;
+        client.simple_query("ROLLBACK TO part; RELEASE part").await?;
+        Ok(!matches!(outcome, Outcome::Refused(_)))
+    }
+
     /// Removes the changes whose key has a later one, among them or in `later`.
-    pub(super) fn drop_superseded(&self, changes: &mut Vec<(Change, String)>, later: &[Change]) {
+    pub(super) fn drop_superseded(&self, changes: &mut Vec<(Change, Refusal)>, later: &[Change]) {
         if !changes.is_empty() {
             let all = Vec::from_iter(changes.iter().map(|it| &it.0).chain(later));
             let latest: HashSet<_> = self.latest(&all).into_iter().map(id).collect();

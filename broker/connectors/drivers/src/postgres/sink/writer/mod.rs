@@ -11,17 +11,16 @@ use leat_connector_api::{Change, Context, Error, Position, Result, SinkInput, Ta
 use leat_values::value::Value;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::waiting::RETRY_INTERVAL_MIN;
 use super::files;
-use super::foreign_rows::{FOREIGN_ROWS_MAX, ForeignRows};
-use super::offsets::{Checkpoint, Lead, Offsets, advance_to};
+use super::foreign_rows::{FOREIGN_ROWS_MAX, ForeignRows, Replay};
+use super::offsets::{Checkpoint, Lead, Offsets, advance_to, has_reached};
 use super::pool::Session;
-use super::target_table::{Target, id};
+use super::target_table::{Refusal, Target, id};
 
 /// How often an idle sink checks that the database has not lost transactions in a failover.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const TRUNCATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often changes are tried again that wait for a referenced row or a partition.
-const WAITING_INTERVAL: Duration = Duration::from_secs(1);
 /// Further changes are applied at once.
 const DEFERRED_BYTES_MAX: usize = 8 << 20;
 const BATCH_ROWS_MAX: usize = 10_000;
@@ -62,7 +61,7 @@ pub(super) struct Writer<'a> {
     pub(super) settings: Settings,
     /// The changes that a foreign key or a missing partition has refused, with the reasons. Later changes are committed
     /// meanwhile, since another sink may wait for one of them, but the position in the database stays before these.
-    pub(super) waiting: Vec<(Change, String)>,
+    pub(super) waiting: Vec<(Change, Refusal)>,
 }
 
 /// How far a transaction has come with some changes.
@@ -83,23 +82,31 @@ struct Progress {
     reached: Checkpoint,
     /// As of the last commit. Its positions are empty if nothing is applied beyond the checkpoint.
     lead: Lead,
-    has_stored_lead: bool,
+    /// Of the row that stores a lead. The checkpoint stands still meanwhile, so only this reveals a lost commit.
+    lead_version: Option<String>,
+    /// What the sink had reached at its last retry of the waiting changes.
+    retried: Vec<Position>,
+    next_retry_at: Instant,
+    next_trial_at: Instant,
     foreign_rows: ForeignRows,
     /// The changes that are applied at the end of the transaction, since the order within a cut is arbitrary: those that
     /// conflict with another row, and deletions that could cascade to a row which is about to move.
-    deferred: Vec<(Change, String)>,
+    deferred: Vec<(Change, Refusal)>,
     deferred_bytes: usize,
 }
 
 impl Progress {
-    fn new(stored: Checkpoint, lead: Lead, foreign_rows: ForeignRows) -> Progress {
+    fn new(stored: Checkpoint, (lead, lead_version): (Lead, Option<String>), foreign_rows: ForeignRows) -> Progress {
         let (committed, reached) = (stored.positions.clone(), stored.clone());
         Progress {
             committed,
             reached,
             stored,
-            has_stored_lead: !lead.positions.is_empty(),
             lead,
+            lead_version,
+            retried: Vec::new(),
+            next_retry_at: Instant::now(),
+            next_trial_at: Instant::now(),
             foreign_rows,
             deferred: Vec::new(),
             deferred_bytes: 0,
@@ -107,14 +114,14 @@ impl Progress {
     }
 
     fn is_replaying(&self) -> bool {
-        self.foreign_rows.replay_retracts.is_some()
+        self.foreign_rows.replay.is_some()
     }
 
     /// Returns false if too many are deferred.
     fn defer(&mut self, change: &Change) -> bool {
         self.deferred_bytes += memory_bytes(change);
         let has_room = self.deferred_bytes <= DEFERRED_BYTES_MAX;
-        self.deferred.extend(has_room.then(|| (change.clone(), String::new())));
+        self.deferred.extend(has_room.then(|| (change.clone(), String::new().into())));
         has_room
     }
 }
@@ -128,19 +135,20 @@ impl Writer<'_> {
     pub(super) async fn run(mut self, input: &mut dyn SinkInput) -> Result<()> {
         let name = self.target.relation.sql_name();
         let Some(files) = files::list(self.session.client().await?, &name).await? else { return Ok(()) };
-        let (mut checked_at, mut retried_at) = (Instant::now(), Instant::now());
-        let mut retry_time = Duration::ZERO;
+        let mut checked_at = Instant::now();
         let mut progress = self.start(input, &files).await?;
         if input.has_caught_up() {
             self.cx.reporter.running();
         }
         loop {
+            let has_room = self.check_waiting(input).await?;
             self.session.release();
-            let has_room = self.check_waiting(input);
-            if !self.waiting.is_empty() {
-                sleep(self.commit_interval().max(if has_room { Duration::ZERO } else { WAITING_INTERVAL })).await;
-            }
-            let changes = if has_room { self.next(input).await? } else { None };
+            let changes = if has_room {
+                self.next(input, if self.waiting.is_empty() { IDLE_CHECK_INTERVAL } else { RETRY_INTERVAL_MIN }).await?
+            } else {
+                sleep(RETRY_INTERVAL_MIN).await;
+                None
+            };
             if checked_at.elapsed() >= TRUNCATION_CHECK_INTERVAL {
                 // A missing table may be about to be created again, so only a write fails for it.
                 if files::list(self.session.client().await?, &name).await?.is_some_and(|current| current != files) {
@@ -148,23 +156,14 @@ impl Writer<'_> {
                 }
                 checked_at = Instant::now();
             }
-            // New changes get at least half of the time.
-            let interval = if changes.is_some() { WAITING_INTERVAL.max(retry_time) } else { WAITING_INTERVAL };
-            let is_due = !self.waiting.is_empty() && retried_at.elapsed() >= interval;
+            let is_due = !self.waiting.is_empty() && Instant::now() >= progress.next_retry_at;
             if changes.is_some() || is_due {
                 self.session.client().await?.simple_query(BEGIN).await?;
-                if let Some(changes) = changes {
-                    self.write(input, &mut progress, changes).await?;
-                }
-                self.write_rest(input, &mut progress).await?;
-                let start = Instant::now();
+                self.write_transaction(input, &mut progress, changes).await?;
                 if is_due {
                     self.retry(input, &mut progress).await?;
                 }
                 self.commit(input, &mut progress).await?;
-                if is_due {
-                    (retried_at, retry_time) = (Instant::now(), start.elapsed());
-                }
             } else if self.offsets.read(self.session.client().await?).await?.as_ref() != Some(&progress.stored) {
                 return Ok(());
             }
@@ -172,28 +171,42 @@ impl Writer<'_> {
         }
     }
 
-    async fn next(&self, input: &mut dyn SinkInput) -> Result<Option<Vec<Change>>> {
-        let interval = if self.waiting.is_empty() { IDLE_CHECK_INTERVAL } else { WAITING_INTERVAL };
-        timeout(interval, input.next(self.settings.batch_rows)).await.ok().transpose()
+    async fn next(&self, input: &mut dyn SinkInput, wait: Duration) -> Result<Option<Vec<Change>>> {
+        timeout(wait, input.next(self.settings.batch_rows)).await.ok().transpose()
     }
 
-    /// Continues the open transaction to the end of its cut, or of a replay, so that readers never see a key's earlier rows.
-    /// It ends early if no more changes can wait, since another sink may wait for those that are written.
-    async fn write_rest(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
-        while (input.is_within_cut() || (progress.is_replaying() && !input.has_caught_up()))
-            && self.check_waiting(input)
-        {
-            match self.next(input).await? {
-                Some(changes) => self.write(input, progress, changes).await?,
-                // PostgreSQL ends a transaction that is idle for long.
-                None => drop(self.session.client().await?.simple_query("SELECT").await?),
+    /// Writes these changes and the rest of their cut, or of a replay, so that readers never see a key's earlier rows. It ends
+    /// early if many changes wait, since another sink may wait for those that are written.
+    async fn write_transaction(
+        &mut self,
+        input: &mut dyn SinkInput,
+        progress: &mut Progress,
+        mut changes: Option<Vec<Change>>,
+    ) -> Result<()> {
+        let waiting_max = self.waiting.len() + BATCH_ROWS_MAX;
+        let commit_at = Instant::now() + if changes.is_some() { self.commit_interval() } else { Duration::ZERO };
+        loop {
+            if let Some(changes) = changes {
+                self.write(input, progress, changes).await?;
             }
             // Safe before the commit: a replay that fails starts over.
             if progress.is_replaying() && self.waiting.is_empty() && progress.deferred.is_empty() {
                 input.acknowledge_all();
             }
+            let wait = match progress.is_replaying() && !input.has_caught_up() {
+                false if self.waiting.len() >= waiting_max => Duration::ZERO,
+                false if !input.is_within_cut() => commit_at.saturating_duration_since(Instant::now()),
+                _ => IDLE_CHECK_INTERVAL,
+            };
+            if wait.is_zero() || !self.check_waiting(input).await? {
+                return Ok(());
+            }
+            changes = self.next(input, wait).await?;
+            if changes.is_none() {
+                // PostgreSQL ends a transaction that is idle for long.
+                self.session.client().await?.simple_query("SELECT").await?;
+            }
         }
-        Ok(())
     }
 
     async fn write(
@@ -203,7 +216,7 @@ impl Writer<'_> {
         mut changes: Vec<Change>,
     ) -> Result<()> {
         progress.reached.advance(&changes);
-        self.resolve_retractions(&mut changes).await?;
+        self.resolve_retractions(progress, &mut changes).await?;
         self.target.drop_superseded(&mut self.waiting, &changes);
         self.target.drop_superseded(&mut progress.deferred, &changes);
         changes.retain(|change| !progress.lead.has_applied(id(change)));
@@ -211,7 +224,12 @@ impl Writer<'_> {
     }
 
     /// Keeps those whose rows the table has. They get the positions of their deletions, at which they may wait or be rejected.
-    async fn resolve_retractions(&mut self, changes: &mut Vec<Change>) -> Result<()> {
+    async fn resolve_retractions(&mut self, progress: &Progress, changes: &mut Vec<Change>) -> Result<()> {
+        if let Some(Replay { committed, .. }) = &progress.foreign_rows.replay {
+            changes.retain(|it| {
+                it.retraction.is_none() || !has_reached(committed, it.position.partition, it.position.offset)
+            });
+        }
         let needs_equal_row = |it: &Change| it.retraction.is_some_and(|deletion| deletion != it.position);
         let retractions = Vec::from_iter(changes.iter().filter(|it| needs_equal_row(it)));
         let outdated = self.target.with_equal_rows(self.session.client().await?, &retractions).await?;
@@ -219,11 +237,6 @@ impl Writer<'_> {
         changes.retain(|it| !needs_equal_row(it) || outdated.contains(&id(it)));
         changes.iter_mut().for_each(|it| it.position = it.retraction.unwrap_or(it.position));
         Ok(())
-    }
-
-    async fn retry(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
-        let waiting = Vec::from_iter(self.waiting.drain(..).map(|(change, _)| change));
-        self.apply(input, progress, &waiting, Pass::Retry).await
     }
 
     /// In the open transaction.
@@ -276,9 +289,9 @@ impl Writer<'_> {
         let (mut waiting, mut rejections) = (Vec::new(), Vec::new());
         let can_defer = pass != Pass::Last && self.target.has_key() && refusals.iter().any(|it| it.1.is_conflict);
         let latest = if can_defer { latest() } else { HashSet::new() };
-        // A change that waits may release the value that another conflicts with.
-        let conflicts_wait =
-            pass == Pass::Last && (!self.waiting.is_empty() || refusals.iter().any(|it| it.1.is_reference));
+        // A change that waits, or one that is yet to be read, may release the value that another conflicts with.
+        let is_partial = !self.waiting.is_empty() || progress.is_replaying() || input.is_within_cut();
+        let conflicts_wait = pass == Pass::Last && (is_partial || refusals.iter().any(|it| it.1.is_reference));
         for (change, refusal) in refusals {
             if refusal.is_conflict && latest.contains(&id(change)) && progress.defer(change) {
                 continue;
@@ -287,7 +300,7 @@ impl Writer<'_> {
             {
                 // The later rows could not be written again without repeating them.
                 true if !self.target.has_key() => return Err(Error::Transient(self.describe_wait(&refusal.reason))),
-                true => waiting.push((waiting::detached(change), refusal.reason)),
+                true => waiting.push((waiting::detached(change), refusal)),
                 false => rejections.push((change, refusal.reason)),
             }
         }
@@ -309,13 +322,13 @@ impl Writer<'_> {
             // A successor must not read the last records that the replay has omitted.
             advance_to(&mut progress.reached.positions, &progress.foreign_rows.applied.changes().positions);
             self.store_position(input, progress).await?;
-            progress.foreign_rows.replay_retracts = None;
+            progress.foreign_rows.replay = None;
         }
         if self.target.cascades && !progress.deferred.is_empty() {
             // Rows move away before their parents are deleted.
             self.waiting.extend(progress.deferred.extract_if(.., |(change, _)| change.value.is_some()));
             progress.deferred_bytes = progress.deferred.iter().map(|(change, _)| memory_bytes(change)).sum();
-            self.retry(input, progress).await?;
+            self.retry_all(input, progress).await?;
         }
         if std::mem::take(&mut progress.deferred_bytes) > 0 {
             let deferred = Vec::from_iter(progress.deferred.drain(..).map(|(change, _)| change));
@@ -329,11 +342,16 @@ impl Writer<'_> {
         }
         let waiting = self.waiting.iter().map(|(change, _)| change.position);
         let has_lead = progress.lead.update(&progress.reached.positions, waiting) || is_replaying;
-        let ForeignRows { applied, is_changed, .. } = &mut progress.foreign_rows;
+        let ForeignRows { applied, replay, is_changed, .. } = &mut progress.foreign_rows;
         *is_changed |= applied.advance(&progress.reached.positions, &progress.lead.waiting, input.cut_ends());
-        if std::mem::replace(&mut progress.has_stored_lead, has_lead) || has_lead {
+        if let Some(replay) = replay {
+            advance_to(&mut replay.committed, &progress.reached.positions);
+        }
+        if has_lead || progress.lead_version.is_some() {
             // A successor starts the replay over, and must know what the table had before it.
-            self.offsets.set_lead(client, if is_replaying { applied.changes() } else { &progress.lead }).await?;
+            let lead = if is_replaying { applied.changes() } else { &progress.lead };
+            let version = self.offsets.set_lead(client, progress.lead_version.as_deref(), lead).await?;
+            progress.lead_version = has_lead.then_some(version);
         }
         if std::mem::take(is_changed) || was_replaying {
             self.offsets.set_foreign_rows(client, &progress.foreign_rows).await?;

@@ -5,6 +5,7 @@ use leat_connector_api::{Error, Position, Result, SinkInput};
 use super::{BEGIN, Progress, Writer};
 use crate::postgres::client::TIMEOUT;
 use crate::postgres::sink::files::{self, FileChange};
+use crate::postgres::sink::foreign_rows::Replay;
 use crate::postgres::sink::offsets::{Checkpoint, Lead, advance_to, has_reached};
 
 const EPOCHS_SKIPPED_BY_RESTORE: i32 = 1 << 16;
@@ -19,7 +20,7 @@ const UNKNOWN_TABLE: u32 = 0;
 const UNKNOWN_ROWS: &str = "RESYNC writes all rows again, but rows that the sink's topic has lost remain in PostgreSQL; \
     if you empty the table there, the sink fills it again";
 
-const OLDER_COPY: &str = "if the table is an older copy, it keeps deleted rows whose records compaction has removed; \
+const OLDER_COPY: &str = "if the table is an older copy, it keeps deleted rows that the sink's topic lacks, as after compaction; \
     delete the sink's rows there and run RESYNC, or truncate it, and the sink fills it again";
 
 const REFERENCES: &str = "SELECT conname FROM pg_catalog.pg_constraint WHERE confrelid = $1 AND conrelid <> $1 LIMIT 1";
@@ -29,7 +30,7 @@ impl Writer<'_> {
     pub(super) async fn start(&mut self, input: &mut dyn SinkInput, files: &str) -> Result<Progress> {
         let stored = self.read_checkpoint(input).await?;
         let stored_files = self.offsets.files(self.session.client().await?).await?;
-        let mut lead = self.offsets.lead(self.session.client().await?).await?;
+        let (mut lead, mut lead_version) = self.offsets.lead(self.session.client().await?).await?;
         let mut foreign_rows = self.offsets.foreign_rows(self.session.client().await?).await?;
         let mut written = stored.as_ref().map_or_else(|| input.positions(), |it| it.positions.clone());
         // A seek can take a while.
@@ -56,7 +57,7 @@ impl Writer<'_> {
         } else if is_replaced && needs_replay && !is_rewrite && !self.is_empty().await? {
             self.warn(OLDER_COPY);
         }
-        let unfinished_replay = foreign_rows.replay_retracts.take();
+        let unfinished_replay = foreign_rows.replay.take();
         needs_replay |= unfinished_replay.is_some();
         let has_written = !positions.is_empty() || !lead.positions.is_empty();
         if let Some(stored_files) = stored_files.as_ref().filter(|_| !needs_replay && has_written) {
@@ -67,15 +68,19 @@ impl Writer<'_> {
         let drops_lead = !lead.positions.is_empty() && (needs_replay || !is_continued);
         if needs_replay {
             let Lead { positions: applied, waiting } = foreign_rows.applied.changes();
-            let retracts = (is_replaced || is_lost || unfinished_replay == Some(true)) && !is_rewrite;
+            let replay = match unfinished_replay {
+                _ if is_rewrite => Replay::default(),
+                _ if is_replaced || is_lost => Replay { retracts: true, committed: Vec::new() },
+                replay => replay.unwrap_or_default(),
+            };
             self.session.release();
-            input.replay(applied, waiting, retracts).await?;
-            foreign_rows.replay_retracts = Some(retracts);
+            input.replay(applied, waiting, replay.retracts).await?;
+            foreign_rows.replay = Some(replay);
             positions.clear();
         }
         if drops_lead {
             advance_to(&mut written, &lead.positions);
-            lead = Lead::default();
+            (lead, lead_version) = (Lead::default(), None);
         }
         foreign_rows.rewind(&written, &positions);
         foreign_rows.repeats_deletions = needs_replay;
@@ -83,7 +88,7 @@ impl Writer<'_> {
         let writer_id = stored.as_ref().map(|it| it.writer_id).filter(|id| !input.is_foreign(*id)).unwrap_or(0);
         let mut progress = Progress::new(
             Checkpoint { cluster_id, target_oid, resync_id: self.table.resync_id, positions, writer_id },
-            lead,
+            (lead, lead_version),
             foreign_rows,
         );
         if stored.as_ref() != Some(&progress.stored)
@@ -96,7 +101,7 @@ impl Writer<'_> {
             self.offsets.replace(client, stored.as_ref(), &progress.stored).await?;
             self.offsets.set_files(client, files).await?;
             if drops_lead {
-                self.offsets.set_lead(client, &progress.lead).await?;
+                self.offsets.set_lead(client, None, &progress.lead).await?;
             }
             if is_rewrite {
                 self.delete_all().await?;
@@ -104,7 +109,7 @@ impl Writer<'_> {
             if needs_replay {
                 self.cx.reporter.running();
                 self.cx.reporter.snapshotting(self.table.id, true);
-                self.write_rest(input, &mut progress).await?;
+                self.write_transaction(input, &mut progress, None).await?;
             }
             self.commit(input, &mut progress).await?;
         }
@@ -125,7 +130,7 @@ impl Writer<'_> {
         let client = self.session.client().await?;
         client.simple_query(BEGIN).await?;
         self.offsets.replace(client, None, &checkpoint).await?;
-        self.offsets.set_lead(client, &Lead::default()).await?;
+        self.offsets.set_lead(client, None, &Lead::default()).await?;
         client.simple_query("COMMIT").await?;
         Ok(Some(checkpoint))
     }

@@ -1,20 +1,34 @@
-//! The bounds on the changes that wait for another row or a partition.
+//! The changes that wait for another row or a partition: their memory, and the effort that their retries take.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use leat_connector_api::{Change, SinkInput};
+use leat_connector_api::{Change, Result, SinkInput};
 use leat_values::value::Value;
+use tokio::time::Instant;
 
-use super::Writer;
+use super::{BATCH_ROWS_MAX, Pass, Progress, Writer};
+use crate::postgres::sink::offsets::has_reached;
+use crate::postgres::sink::pool::keep_alive;
+use crate::postgres::sink::target_table::{Refusal, id};
 
-/// They get what SQL's memory has for them, within these bounds. One statement takes all of them, since they may refer to
-/// each other, and PostgreSQL limits that to 1 GiB.
+/// They get what SQL's memory has for them, within these bounds. One statement may take all of them, and PostgreSQL limits
+/// that to 1 GiB.
 const BYTES_MIN: usize = 8 << 20;
 const BYTES_MAX: usize = 512 << 20;
 
-/// Each commit stores their offsets, so commits are further apart the more there are.
+/// Each commit stores their offsets, so a transaction lasts longer the more there are.
 const COMMIT_INTERVAL_PER_CHANGE: Duration = Duration::from_micros(10);
+
+/// Each refusal costs PostgreSQL two failed statements and some dead rows. So a retry takes slices, and ends once it has
+/// spent this long on changes that still wait.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(1);
+const SLICE_ROWS_MIN: usize = 256;
+
+/// The pauses after a retry and after a trial of all changes, as multiples of the time that those have failed for.
+const RETRY_BACKOFF: u32 = 3;
+const TRIAL_BACKOFF: u32 = 20;
+pub(super) const RETRY_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// A copy that keeps no fetch buffer alive.
 pub(super) fn detached(change: &Change) -> Change {
@@ -22,29 +36,40 @@ pub(super) fn detached(change: &Change) -> Change {
     Change { key, value, ..change.clone() }
 }
 
-fn memory_bytes(waiting @ (change, reason): &(Change, String)) -> usize {
+fn memory_bytes(waiting @ (change, refusal): &(Change, Refusal)) -> usize {
     let record = change.key.iter().chain(&change.value).map(Bytes::len).sum::<usize>();
-    size_of_val(waiting) + reason.len() + record + change.row.iter().map(Value::memory_bytes).sum::<usize>()
+    size_of_val(waiting) + refusal.reason.len() + record + change.row.iter().map(Value::memory_bytes).sum::<usize>()
 }
 
 impl Writer<'_> {
     /// Charges their memory and reports them. Returns whether the sink can read on, which it does because a later change may
-    /// release or supersede them.
-    pub(super) fn check_waiting(&self, input: &mut dyn SinkInput) -> bool {
-        let bytes = self.waiting.iter().map(memory_bytes).sum();
-        let has_room = bytes < input.charge_buffers(bytes).clamp(BYTES_MIN, BYTES_MAX);
-        let reason = self.waiting.first().map(|(_, reason)| {
-            let (wait, count) = (self.describe_wait(reason), self.waiting.len());
-            match (has_room, bytes < BYTES_MAX) {
-                (true, _) => wait,
-                (false, true) => {
-                    format!("it reads no more than {count} waiting rows unless you raise leat.memory.bytes; {wait}")
-                }
-                (false, false) => format!("it reads no more than {count} waiting rows; {wait}"),
+    /// release them.
+    pub(super) async fn check_waiting(&mut self, input: &mut dyn SinkInput) -> Result<bool> {
+        let mut has_room = self.has_room(input);
+        if !has_room {
+            let changes = Vec::from_iter(self.waiting.iter().map(|it| &it.0));
+            let superseded = keep_alive(self.session.client().await?, input.superseded(&changes)).await?;
+            self.waiting.retain(|it| !superseded.contains(&id(&it.0)));
+            has_room = self.has_room(input);
+        }
+        let reason = self.waiting.first().map(|(_, refusal)| match (self.describe_wait(&refusal.reason), has_room) {
+            (wait, true) => wait,
+            (wait, false) => {
+                format!(
+                    "{} waiting rows fill its share of leat.memory.bytes, so it reads no more; {wait}",
+                    self.waiting.len()
+                )
             }
         });
         self.cx.reporter.blocked(self.table.id, reason.as_deref());
-        has_room
+        Ok(has_room)
+    }
+
+    /// Conflicts alone wait only for the end of their cut or replay, and are bounded like the deferred changes.
+    fn has_room(&self, input: &mut dyn SinkInput) -> bool {
+        let bytes = self.waiting.iter().map(memory_bytes).sum();
+        bytes < input.charge_buffers(bytes).clamp(BYTES_MIN, BYTES_MAX)
+            || !self.waiting.iter().any(|it| it.1.is_reference)
     }
 
     pub(super) fn commit_interval(&self) -> Duration {
@@ -57,5 +82,38 @@ impl Writer<'_> {
              ('sink.retry-references'='false')",
             self.table.name
         )
+    }
+
+    /// In the open transaction. It starts with the changes that are new, and then takes those that were tried longest ago.
+    pub(super) async fn retry(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
+        let mut untried = std::mem::take(&mut self.waiting);
+        untried.sort_by_key(|(it, _)| has_reached(&progress.retried, it.position.partition, it.position.offset));
+        progress.retried.clone_from(&progress.reached.positions);
+        let (mut untried, mut rows, mut failed_for) = (untried.into_iter(), SLICE_ROWS_MIN, Duration::ZERO);
+        while untried.len() > 0 && failed_for < RETRY_TIME_MAX {
+            let slice = Vec::from_iter(untried.by_ref().take(rows).map(|it| it.0));
+            let (start, count_before) = (Instant::now(), self.waiting.len());
+            self.apply(input, progress, &slice, Pass::Retry).await?;
+            let refused_count = self.waiting.len() - count_before;
+            failed_for += start.elapsed() * refused_count as u32 / slice.len() as u32;
+            rows = if 2 * refused_count > rows { SLICE_ROWS_MIN } else { BATCH_ROWS_MAX.min(2 * rows) };
+        }
+        self.waiting.splice(..0, untried);
+        // Rows that refer to each other may succeed only together.
+        let start = Instant::now();
+        if self.waiting.len() > SLICE_ROWS_MIN && start >= progress.next_trial_at {
+            let changes = Vec::from_iter(self.waiting.iter().map(|it| &it.0));
+            match self.target.would_accept(self.session.client().await?, &changes).await? {
+                true => self.retry_all(input, progress).await?,
+                false => progress.next_trial_at = Instant::now() + TRIAL_BACKOFF * start.elapsed(),
+            }
+        }
+        progress.next_retry_at = Instant::now() + RETRY_INTERVAL_MIN.max(RETRY_BACKOFF * failed_for);
+        Ok(())
+    }
+
+    pub(super) async fn retry_all(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
+        let waiting = Vec::from_iter(std::mem::take(&mut self.waiting).into_iter().map(|it| it.0));
+        self.apply(input, progress, &waiting, Pass::Retry).await
     }
 }
