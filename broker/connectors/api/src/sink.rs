@@ -71,7 +71,7 @@ pub trait SinkInput {
     /// that ends a key's records is repeated if it was rejected, or if its partition and offset are among the `waiting` ones.
     /// Once it has caught up, the driver stores positions that are not before `applied`.
     ///
-    /// For a target that may be an older copy, it `retracts` each row of the keys that end deleted. If the sink may have
+    /// For a target that may have old rows again, it `retracts` each row of the keys that end deleted. If the sink may have
     /// taken over rows from a dump, it retracts any row of a key that has none in the topic.
     async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>, retracts: bool) -> Result<()>;
 

@@ -332,6 +332,40 @@ def test_a_deleted_row_of_a_restored_copy_waits_across_a_restart_and_goes_each_t
         db.wait_rows("TABLE o", [(2, "b")])
 
 
+def test_a_table_that_is_truncated_and_reloaded_loses_the_deleted_rows_of_the_sink(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("DELETE FROM t; INSERT INTO t VALUES (3, 'a')")
+    db.wait_rows("TABLE o", [(3, "a")])
+    db.execute("TRUNCATE o; INSERT INTO o VALUES (1, 'a'), (2, 'mine')")
+    db.wait_rows("TABLE o ORDER BY 1", [(2, "mine"), (3, "a")])
+
+
+def test_a_resync_deletes_the_rows_that_a_detached_partition_has_kept(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.add("t")
+    db.execute("""
+        CREATE TABLE o (LIKE t INCLUDING INDEXES) PARTITION BY LIST (id); CREATE TABLE o1 PARTITION OF o FOR VALUES IN (1);
+        CREATE TABLE keys (id int PRIMARY KEY)""")
+    leat.sql(sink("o", "o") + sink("keys", "keys") + "INSERT INTO o SELECT * FROM t; INSERT INTO keys SELECT id FROM t")
+    db.wait_rows("TABLE o", [(1, "a")])
+    db.wait_rows("SELECT count(*) FROM keys", [(2,)])
+    leat.sql("PAUSE o")
+    db.execute("CREATE TABLE o2 PARTITION OF o FOR VALUES IN (2, 3); INSERT INTO o VALUES (3, 'mine'); ALTER TABLE o DETACH PARTITION o1")
+    db.execute("DELETE FROM t WHERE id = 1; UPDATE t SET v = 'c'")
+    leat.sql("RESUME o")
+    db.wait_rows("TABLE o ORDER BY 1", [(2, "c"), (3, "mine")])
+    db.wait_rows("TABLE keys", [(2,)])
+    assert "detached" not in str(leat.connectors()["o"]["warnings"])
+    db.execute("ALTER TABLE o ATTACH PARTITION o1 FOR VALUES IN (1); UPDATE keys SET id = 1")
+    source.warns("o", "detached")
+    leat.sql("RESUME o RESYNC; RESUME keys RESYNC")
+    db.wait_rows("TABLE o ORDER BY 1", [(2, "c"), (3, "mine")])
+    # A key alone does not tell whose row it is.
+    db.wait_rows("TABLE keys ORDER BY 1", [(1,), (2,)])
+
+
 def test_an_older_copy_loses_the_deleted_rows_of_a_dump_that_a_pipeline_continues(rig: Rig) -> None:
     db, leat = rig.db, copied(rig).leat
     db.execute("INSERT INTO o TABLE t; INSERT INTO o VALUES (9, 'mine'); CREATE TABLE dump AS TABLE o")

@@ -52,6 +52,57 @@ def test_many_waiting_rows_hold_up_neither_new_ones_nor_a_chain_among_them(rig: 
     db.wait_rows("SELECT count(*) FROM o", [(3004,)])
 
 
+def test_missing_parents_cost_few_failed_statements(rig: Rig) -> None:
+    db = rig.postgres()
+    source, leat = Source(rig, db), rig.leat
+    rows = "SELECT n, CASE WHEN n % 4 > 0 THEN 'a' END, NULLIF(n - 1, 0), n % 2 FROM generate_series(1, 8000) n"
+    source.create("t", "id int PRIMARY KEY, v text, previous int, n int", rows)
+    source.read("t")
+    db.execute("""
+        CREATE TABLE names (n numeric, v varchar(3), PRIMARY KEY (v, n)); INSERT INTO names VALUES (1.0, 'a');
+        CREATE TABLE o (LIKE t INCLUDING INDEXES, FOREIGN KEY (n, v) REFERENCES names (n, v));
+        CREATE TABLE chain (LIKE t INCLUDING INDEXES, FOREIGN KEY (previous) REFERENCES chain)""")
+    # Each failed statement takes an id.
+    ids = "SELECT txid_current()"
+    [(first_id,)] = db.execute(ids)
+    leat.sql(sink("o", "o") + sink("chain", "chain") + "INSERT INTO o SELECT * FROM t; INSERT INTO chain SELECT * FROM t WHERE id <> 4000")
+    db.wait_rows("SELECT count(*) FROM o", [(6000,)])
+    db.wait_rows("SELECT count(*) FROM chain", [(3999,)])
+    error = leat.wait_state("o", "retrying")["error"]
+    assert "o_n_v_fkey" in error and "(0,a)" in error.replace(" ", ""), error
+    db.execute("INSERT INTO names VALUES (0, 'a'); INSERT INTO chain VALUES (4000)")
+    db.wait_rows("SELECT count(*) FROM (TABLE o UNION ALL TABLE chain) rows", [(16000,)])
+    assert (count := db.execute(ids)[0][0] - first_id) < 2000, count
+
+
+def test_a_parent_that_a_query_cannot_see_is_not_missing(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", rows="SELECT n, CASE WHEN n < 3 THEN 'late' ELSE 'A' END FROM generate_series(1, 20) n")
+    source.read("t")
+    db.execute(f"""
+        {NAMES}; CREATE FUNCTION lowered() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.v = lower(NEW.v); RETURN NEW; END';
+        CREATE TABLE o (LIKE t INCLUDING INDEXES, FOREIGN KEY (v) REFERENCES names);
+        CREATE TRIGGER lowered BEFORE INSERT ON o FOR EACH ROW EXECUTE FUNCTION lowered();
+        CREATE TABLE old (LIKE t INCLUDING INDEXES); INSERT INTO old SELECT id, v FROM t WHERE id > 2;
+        ALTER TABLE old ADD seen int, ADD FOREIGN KEY (v) REFERENCES names NOT VALID""")
+    leat.sql(sink("o", "o", ", 'partitions'='1'") + sink("old", "old", ", 'partitions'='1'"))
+    leat.sql("INSERT INTO o SELECT * FROM t; INSERT INTO old SELECT id, v, 1 FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(18,)])
+    db.wait_rows("SELECT count(seen) FROM old", [(18,)])
+
+
+def test_a_parent_gets_another_key_and_keeps_its_unique_value(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    columns = "id int PRIMARY KEY, email text UNIQUE, boss int REFERENCES {} ON UPDATE CASCADE"
+    source.create("t", columns.format("t"), "VALUES (1, 'a', NULL), (2, 'b', 1)")
+    source.read("t")
+    db.execute(f"CREATE TABLE o ({columns.format('o')})")
+    leat.sql(sink("o", "o", ", 'sink.buffer-flush.max-rows'='1'") + "INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    db.execute("UPDATE t SET id = 4 WHERE id = 1")
+    db.wait_rows("TABLE o ORDER BY 1", [(2, "b", 4), (4, "a", None)])
+
+
 def test_a_commit_that_the_database_loses_while_a_row_waits_is_repeated(rig: Rig) -> None:
     db, leat = rig.db, copied(rig).leat
     db.execute(f"{NAMES}; ALTER TABLE o ADD FOREIGN KEY (v) REFERENCES names")

@@ -22,7 +22,7 @@ pub(super) struct Replay {
     keys: KeySet,
 }
 
-/// Which row of a deleted key is the sink's, in a target that may be an older copy.
+/// Which row of a deleted key is the sink's, in a target that may have old rows again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OwnRows {
     /// One that the topic has.

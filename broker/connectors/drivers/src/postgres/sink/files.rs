@@ -10,7 +10,7 @@ const TABLES: &str = "
         SELECT pg_catalog.to_regclass($1)::oid
         UNION SELECT inhrelid FROM pg_catalog.pg_inherits JOIN tree ON inhparent = tree.oid
     ), tables AS (
-        SELECT oid, concat(relnamespace::regnamespace, '.', relname) AS name, relfilenode::text, reltuples
+        SELECT oid, concat(relnamespace::regnamespace, '.', relname) AS name, relfilenode::text, reltuples, reltype
         FROM pg_catalog.pg_class WHERE oid = ANY (ARRAY(TABLE tree))
     )";
 
@@ -19,6 +19,8 @@ pub(super) enum FileChange {
     Truncation,
     /// As by `VACUUM FULL`. A table that was truncated, filled and analyzed looks the same.
     Rewrite,
+    /// Of an existing table that has rows.
+    Attachment,
 }
 
 /// A JSON object of the file numbers by name; `None` if the table does not exist.
@@ -27,7 +29,7 @@ pub(super) async fn list(client: &mut Client, table: &str) -> Result<Option<Stri
     Ok(client.query(&sql, &[table]).await?.pop().and_then(|row| row.get(0).map(str::to_owned)))
 }
 
-/// What has happened since [`list`] returned `files`. Added and removed partitions do not count.
+/// What has happened since [`list`] returned `files`. Removed partitions do not count.
 pub(super) async fn compare(client: &mut Client, table: &str, files: &str) -> Result<Option<FileChange>> {
     // A truncation resets the row estimate to unknown, whereas a rewrite counts the rows.
     let sql = format!(
@@ -35,5 +37,15 @@ pub(super) async fn compare(client: &mut Client, table: &str, files: &str) -> Re
          WHERE relfilenode <> ($2::jsonb ->> name)"
     );
     let row = client.query(&sql, &[table, files]).await?.pop().unwrap_or_default();
-    Ok(row.get(0).map(|_| if row.is_true(0) { FileChange::Truncation } else { FileChange::Rewrite }))
+    if row.get(0).is_some() {
+        return Ok(Some(if row.is_true(0) { FileChange::Truncation } else { FileChange::Rewrite }));
+    }
+    // A partition that was created as one has only later rows. Its type is as old as its attachment.
+    let sql = format!(
+        "{TABLES} SELECT FROM tables JOIN pg_catalog.pg_inherits i ON inhrelid = tables.oid \
+         JOIN pg_catalog.pg_type t ON t.oid = reltype \
+         WHERE NOT t.xmin = i.xmin AND relfilenode NOT IN (SELECT value FROM jsonb_each_text($2)) \
+         AND pg_catalog.pg_relation_size(tables.oid) > 0"
+    );
+    Ok(client.query(&sql, &[table, files]).await?.pop().map(|_| FileChange::Attachment))
 }

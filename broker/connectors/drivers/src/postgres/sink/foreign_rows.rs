@@ -21,7 +21,8 @@ const ABSENT_ROWS_MAX: usize = 10_000;
 /// A replay that has not ended. It is stored only if it is committed in parts.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
-    pub(super) retracts: bool,
+    /// The table may be an older copy, so it can have rows of the sink that the topic lacks.
+    pub(super) is_of_copy: bool,
     /// The retractions up to these are not repeated.
     pub(super) committed: Vec<Position>,
 }

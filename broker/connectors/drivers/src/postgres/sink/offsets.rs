@@ -210,13 +210,13 @@ impl Offsets {
         let (keys, partial_cuts, replay): (_, _, Option<(bool, String)>) =
             serde_json::from_str(row.text(1)).unwrap_or_default();
         let mut rows = ForeignRows::new(keys, decode(row.text(0)).unwrap_or_default(), partial_cuts);
-        rows.replay =
-            replay.map(|(retracts, committed)| Replay { retracts, committed: decode(&committed).unwrap_or_default() });
+        rows.replay = replay
+            .map(|(is_of_copy, committed)| Replay { is_of_copy, committed: decode(&committed).unwrap_or_default() });
         Ok(rows)
     }
 
     pub(super) async fn set_foreign_rows(&self, client: &mut Client, rows: &ForeignRows) -> Result<()> {
-        let replay = rows.replay.as_ref().map(|it| (it.retracts, encode(&it.committed)));
+        let replay = rows.replay.as_ref().map(|it| (it.is_of_copy, encode(&it.committed)));
         let lists = serde_json::to_string(&(&rows.keys, &rows.applied.partial_cuts, replay)).unwrap_or_default();
         self.set_further_row(client, &self.foreign_rows_id, &rows.replayed, &lists).await
     }

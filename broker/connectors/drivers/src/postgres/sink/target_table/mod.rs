@@ -1,5 +1,6 @@
 //! The table that a sink writes: its statements, and the search for the rows that it refuses.
 
+mod orphans;
 mod skipped_rows;
 mod swaps;
 
@@ -24,25 +25,37 @@ const PROPERTIES: &str = "
     SELECT current_user, relpersistence = 'u', EXISTS (SELECT FROM pg_catalog.pg_constraint
         WHERE conrelid = c.oid AND contype IN ('p', 'u') AND condeferrable AND conkey @> $2 AND conkey <@ $2),
         EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid AND confrelid = c.oid AND confdeltype IN ('c', 'n', 'd')),
-        relkind <> 'v' AND pg_catalog.has_table_privilege(c.oid, 'SELECT')
+        relkind <> 'v' AND pg_catalog.has_table_privilege(c.oid, 'SELECT'),
+        EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid AND confrelid = c.oid)
     FROM pg_catalog.pg_class c WHERE c.oid = $1";
 
 /// How often, and how far apart, a whole batch is tried again for a referenced row, before it is searched.
 const REFERENCE_ATTEMPTS: usize = 3;
 const REFERENCE_DELAY: Duration = Duration::from_millis(100);
 
+/// Halving finds the missing parents of so many rows, and a query those of more.
+const SEARCHED_ROWS_MAX: usize = 8;
+
 /// Why changes cannot be applied.
 pub(super) struct Refusal {
     pub(super) reason: String,
     /// A foreign key or a missing partition, which can end without a change of the row.
     pub(super) is_reference: bool,
+    /// A foreign key, which is checked once the rows have passed their other constraints.
+    is_orphan: bool,
     /// Another row has a unique value, which a later change may release.
     pub(super) is_conflict: bool,
 }
 
+impl Refusal {
+    fn orphan(reason: String) -> Refusal {
+        Refusal { is_reference: true, is_orphan: true, ..reason.into() }
+    }
+}
+
 impl From<String> for Refusal {
     fn from(reason: String) -> Refusal {
-        Refusal { reason, is_reference: false, is_conflict: false }
+        Refusal { reason, is_reference: false, is_orphan: false, is_conflict: false }
     }
 }
 
@@ -77,6 +90,9 @@ pub(super) struct Target {
     insert: String,
     /// Only with a primary key.
     delete: Option<String>,
+    /// For a table that refers to itself: both in one statement, at whose end PostgreSQL checks the references. So a parent can
+    /// be replaced by one that takes over its children and its unique values.
+    delete_and_insert: Option<String>,
     /// The key is deferrable, which `ON CONFLICT` does not support.
     uses_merge: bool,
     is_unlogged: bool,
@@ -98,12 +114,13 @@ impl Target {
         let (oid, key) = (relation.oid.to_string(), format!("{{{key}}}"));
         let properties = client.query(PROPERTIES, &[&oid, &key]).await?.pop().unwrap_or_default();
         let uses_merge = properties.is_true(2);
-        let (insert, delete) = statements(&name, &bindings, uses_merge);
+        let (insert, delete, delete_and_insert) = statements(&name, &bindings, uses_merge);
         let target = Target {
             relation,
             bindings,
             insert,
             delete,
+            delete_and_insert: delete_and_insert.filter(|_| properties.is_true(5) && !properties.is_true(3)),
             uses_merge,
             is_unlogged: properties.is_true(1),
             can_read_ctid: properties.is_true(4),
@@ -241,10 +258,14 @@ impl Target {
 
     /// Whether the changes would succeed together. It changes nothing.
     pub(super) async fn would_accept(&self, client: &mut Client, changes: &[&Change]) -> Result<bool> {
+        Ok(!matches!(self.try_together(client, changes).await?, Outcome::Refused(_)))
+    }
+
+    async fn try_together(&self, client: &mut Client, changes: &[&Change]) -> Result<Outcome> {
         client.simple_query("SAVEPOINT part").await?;
         let outcome = self.apply(client, changes).await?;
         client.simple_query("ROLLBACK TO part; RELEASE part").await?;
-        Ok(!matches!(outcome, Outcome::Refused(_)))
+        Ok(outcome)
     }
 
     /// Removes the changes whose key has a later one, among them or in `later`.
@@ -258,18 +279,19 @@ impl Target {
 
     /// Halves the changes, in order, until each part succeeds or is a single change.
     async fn bisect<'a>(&self, client: &mut Client, changes: &[&'a Change]) -> Result<Unapplied<'a>> {
-        let (mut parts, mut unapplied, mut attempts) = (vec![changes], Unapplied::default(), 1);
-        while let Some(part) = parts.pop() {
+        let (mut parts, mut unapplied, mut attempts) = (vec![changes.to_vec()], Unapplied::default(), 1);
+        let mut predicts_orphans = true;
+        while let Some(mut part) = parts.pop() {
             client.simple_query("SAVEPOINT part").await?;
-            let refusal = match self.apply(client, part).await? {
+            let refusal = match self.apply(client, &part).await? {
                 Outcome::Applied => None,
-                Outcome::Incomplete => self.find_skipped(client, part, &mut unapplied.skipped).await?,
+                Outcome::Incomplete => self.find_skipped(client, &part, &mut unapplied.skipped).await?,
                 Outcome::Refused(refusal) => Some(refusal),
             };
             client
                 .simple_query(if refusal.is_some() { "ROLLBACK TO part; RELEASE part" } else { "RELEASE part" })
                 .await?;
-            match (refusal, part) {
+            match (refusal, &part[..]) {
                 (None, _) => {}
                 // The sink of the other table is probably about to commit.
                 (Some(Refusal { is_reference: true, .. }), _) if attempts < REFERENCE_ATTEMPTS => {
@@ -278,7 +300,15 @@ impl Target {
                     attempts += 1;
                 }
                 (Some(reason), [change]) => unapplied.refusals.push((*change, reason)),
-                (Some(_), _) => parts.extend([&part[part.len() / 2..], &part[..part.len() / 2]]),
+                (Some(Refusal { is_orphan: true, .. }), _) if predicts_orphans && part.len() > SEARCHED_ROWS_MAX => {
+                    let orphans = self.orphans(client, &part).await?;
+                    let ids: HashSet<_> = orphans.iter().map(|it| id(it.0)).collect();
+                    part.retain(|it| !ids.contains(&id(it)));
+                    parts.push(part);
+                    predicts_orphans = !orphans.is_empty();
+                    unapplied.refusals.extend(orphans);
+                }
+                (Some(_), _) => parts.extend([part.split_off(part.len() / 2), part]),
             }
         }
         Ok(unapplied)
@@ -287,25 +317,29 @@ impl Target {
     /// Follows the savepoint `part`. A failure that the changes do not cause themselves is an error.
     async fn apply(&self, client: &mut Client, changes: &[&Change]) -> Result<Outcome> {
         let (deletions, rows): (Vec<_>, Vec<_>) = self.latest(changes).into_iter().partition(|it| it.value.is_none());
-        for (sql, batch, is_deletion) in [(self.delete.as_ref(), deletions, true), (Some(&self.insert), rows, false)] {
-            if batch.is_empty() {
-                continue;
-            }
+        let statements = match &self.delete_and_insert {
+            Some(sql) if !deletions.is_empty() && !rows.is_empty() => vec![(Some(sql), &rows[..], &deletions[..])],
+            _ => vec![(self.delete.as_ref(), &[][..], &deletions[..]), (Some(&self.insert), &rows[..], &[][..])],
+        };
+        for (sql, rows, deletions) in statements.into_iter().filter(|it| it.1.len() + it.2.len() > 0) {
             let Some(sql) = sql else {
                 return Ok(Outcome::Refused("a sink without a primary key cannot delete".to_owned().into()));
             };
-            let bindings = self.bindings.iter().filter(|binding| binding.is_key || !is_deletion);
-            let parameters = match bindings.clone().map(|binding| binding.encode(&batch)).collect() {
+            let values = self.bindings.iter().filter(|_| !rows.is_empty()).map(|it| it.encode(rows));
+            let keys =
+                self.bindings.iter().filter(|it| it.is_key && !deletions.is_empty()).map(|it| it.encode(deletions));
+            let parameters: Vec<_> = match values.chain(keys).collect() {
                 Ok(parameters) => parameters,
                 Err(reason) => return Ok(Outcome::Refused(reason.into())),
             };
+            let parameter_count = parameters.len();
             match client.execute_binary(sql, parameters).await {
-                Ok(count) if count < batch.len() && !is_deletion && self.has_key() => return Ok(Outcome::Incomplete),
+                Ok(count) if count < rows.len() && self.has_key() => return Ok(Outcome::Incomplete),
                 Ok(_) => {}
                 Err(error) if is_caused_by_rows(&error, changes.len()) => {
                     // A statement-level trigger also fails without rows, and then none of them is at fault.
                     client.simple_query("ROLLBACK TO part").await?;
-                    return match client.query(sql, &vec!["{}"; bindings.count()]).await {
+                    return match client.query(sql, &vec!["{}"; parameter_count]).await {
                         Err(other) if other.code() == error.code() => Err(Error::Transient(format!(
                             "{error}; {} refuses even a statement without rows, so check its triggers",
                             self.relation.sql_name()
@@ -314,6 +348,7 @@ impl Target {
                         _ => Ok(Outcome::Refused(Refusal {
                             reason: error.to_string(),
                             is_reference: is_reference(&error),
+                            is_orphan: error.code() == "23503" && !rows.is_empty(),
                             is_conflict: matches!(error.code(), "23505" | "23P01"),
                         })),
                     };
@@ -416,7 +451,11 @@ fn bind(table: &Table, relation: &Relation) -> Result<Vec<Binding>> {
 
 /// The parameters as the table `b`.
 fn batch(bindings: &[&Binding]) -> String {
-    let arrays = list(1..=bindings.len(), |number| format!("${number}::text[]"));
+    batch_after(0, bindings)
+}
+
+fn batch_after(parameter_count: usize, bindings: &[&Binding]) -> String {
+    let arrays = list(parameter_count + 1..=parameter_count + bindings.len(), |number| format!("${number}::text[]"));
     format!("unnest({arrays}) b ({})", list(bindings.iter().copied(), Binding::sql_name))
 }
 
@@ -424,30 +463,35 @@ fn matches(key: &[&Binding]) -> String {
     key.iter().map(|binding| binding.sql_match()).collect::<Vec<_>>().join(" AND ")
 }
 
-/// The statement that inserts or upserts, and the one that deletes.
-fn statements(name: &str, bindings: &[Binding], uses_merge: bool) -> (String, Option<String>) {
+/// The statement that inserts or upserts, the one that deletes, and one that does both.
+fn statements(name: &str, bindings: &[Binding], uses_merge: bool) -> (String, Option<String>, Option<String>) {
     let (columns, values) = (list(bindings, Binding::sql_name), list(bindings, Binding::sql_value));
     let rows = batch(&bindings.iter().collect::<Vec<_>>());
     let insert = format!("INSERT INTO {name} AS t ({columns}) OVERRIDING SYSTEM VALUE SELECT {values} FROM {rows}");
     let (key, others): (Vec<_>, Vec<_>) = bindings.iter().partition(|binding| binding.is_key);
     if key.is_empty() {
-        return (insert, None);
+        return (insert, None, None);
     }
     let new_value = |it: &Binding| if uses_merge { it.sql_value() } else { format!("excluded.{}", it.sql_name()) };
     let updates = list(others, |binding| format!("{} = {}", binding.sql_name(), new_value(binding)));
     let condition = matches(&key);
-    let delete = format!("DELETE FROM {name} t USING {} WHERE {condition}", batch(&key));
-    let upsert = if uses_merge {
+    let delete = |first| format!("DELETE FROM {name} t USING {} WHERE {condition}", batch_after(first, &key));
+    if uses_merge {
         let action = if updates.is_empty() { "DO NOTHING" } else { "UPDATE SET " };
-        format!(
+        let merge = format!(
             "MERGE INTO {name} t USING {rows} ON {condition} WHEN MATCHED THEN {action}{updates} \
              WHEN NOT MATCHED THEN INSERT ({columns}) OVERRIDING SYSTEM VALUE VALUES ({values})"
-        )
-    } else {
-        let action = if updates.is_empty() { "NOTHING" } else { "UPDATE SET " };
-        format!("{insert} ON CONFLICT ({}) DO {action}{updates}", list(key, Binding::sql_name))
-    };
-    (upsert, Some(delete))
+        );
+        return (merge, Some(delete(0)), None);
+    }
+    let action = if updates.is_empty() { "NOTHING" } else { "UPDATE SET " };
+    let on_conflict = format!("ON CONFLICT ({}) DO {action}{updates}", list(&key, |it| it.sql_name()));
+    // The condition makes the deletions come first.
+    let both = format!(
+        "WITH deleted AS ({} RETURNING true) {insert} WHERE (SELECT count(*) FROM deleted) >= 0 {on_conflict}",
+        delete(bindings.len())
+    );
+    (format!("{insert} {on_conflict}"), Some(delete(0)), Some(both))
 }
 
 fn list<T>(items: impl IntoIterator<Item = T>, text: impl Fn(T) -> String) -> String {

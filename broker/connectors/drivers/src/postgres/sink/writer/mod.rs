@@ -225,12 +225,16 @@ impl Writer<'_> {
 
     /// Keeps those whose rows the table has. They get the positions of their deletions, at which they may wait or be rejected.
     async fn resolve_retractions(&mut self, progress: &Progress, changes: &mut Vec<Change>) -> Result<()> {
-        if let Some(Replay { committed, .. }) = &progress.foreign_rows.replay {
-            changes.retain(|it| {
-                it.retraction.is_none() || !has_reached(committed, it.position.partition, it.position.offset)
-            });
-        }
         let needs_equal_row = |it: &Change| it.retraction.is_some_and(|deletion| deletion != it.position);
+        if let Some(Replay { is_of_copy, committed }) = &progress.foreign_rows.replay {
+            // Keys alone are equal whoever has written them.
+            let has_values = self.table.primary_key.len() < self.table.columns.len();
+            let is_due = |it: &Change| {
+                (*is_of_copy || (has_values && needs_equal_row(it)))
+                    && !has_reached(committed, it.position.partition, it.position.offset)
+            };
+            changes.retain(|it| it.retraction.is_none() || is_due(it));
+        }
         let retractions = Vec::from_iter(changes.iter().filter(|it| needs_equal_row(it)));
         let outdated = self.target.with_equal_rows(self.session.client().await?, &retractions).await?;
         let outdated: HashSet<_> = outdated.into_iter().map(id).collect();

@@ -54,27 +54,33 @@ impl Writer<'_> {
         let is_rewrite = is_resync && needs_replay && self.settings.deletes_all.unwrap_or(is_lost);
         if is_lost && !is_rewrite {
             self.warn(UNKNOWN_ROWS);
-        } else if is_replaced && needs_replay && !is_rewrite && !self.is_empty().await? {
-            self.warn(OLDER_COPY);
         }
         let unfinished_replay = foreign_rows.replay.take();
         needs_replay |= unfinished_replay.is_some();
         let has_written = !positions.is_empty() || !lead.positions.is_empty();
-        if let Some(stored_files) = stored_files.as_ref().filter(|_| !needs_replay && has_written) {
-            needs_replay = self.check_truncation(stored_files).await?;
-        }
+        let is_truncated = match stored_files.as_ref().filter(|_| has_written && !is_replaced) {
+            Some(stored_files) => self.check_files(stored_files).await?,
+            None => false,
+        };
+        needs_replay |= is_truncated;
         let is_continued = !is_lost && stored.as_ref().is_some_and(|it| it.positions == positions);
         foreign_rows.applied.start(&positions, is_continued.then_some(&lead));
         let drops_lead = !lead.positions.is_empty() && (needs_replay || !is_continued);
         if needs_replay {
             let Lead { positions: applied, waiting } = foreign_rows.applied.changes();
+            let is_copy = (is_replaced || is_truncated) && !is_rewrite;
+            if is_copy && !is_lost && !self.is_empty().await? {
+                self.warn(OLDER_COPY);
+            }
             let replay = match unfinished_replay {
-                _ if is_rewrite => Replay::default(),
-                _ if is_replaced || is_lost => Replay { retracts: true, committed: Vec::new() },
-                replay => replay.unwrap_or_default(),
+                Some(replay) if !is_resync && !is_copy => replay,
+                replay => {
+                    let is_of_copy = is_copy || is_lost || replay.is_some_and(|it| it.is_of_copy);
+                    Replay { is_of_copy, committed: Vec::new() }
+                }
             };
             self.session.release();
-            input.replay(applied, waiting, replay.retracts).await?;
+            input.replay(applied, waiting, !is_rewrite).await?;
             foreign_rows.replay = Some(replay);
             positions.clear();
         }
@@ -135,8 +141,8 @@ impl Writer<'_> {
         Ok(Some(checkpoint))
     }
 
-    /// Warns if the table may have lost its rows, and returns whether to write them again.
-    async fn check_truncation(&mut self, stored_files: &str) -> Result<bool> {
+    /// Warns if the table may have lost its rows or got old ones, and returns whether to write them again.
+    async fn check_files(&mut self, stored_files: &str) -> Result<bool> {
         let (name, has_key) = (self.target.relation.sql_name(), self.target.has_key());
         let Some(change) = files::compare(self.session.client().await?, &name, stored_files).await? else {
             return Ok(false);
@@ -151,7 +157,12 @@ impl Writer<'_> {
                  truncated, run RESUME {} RESYNC",
                 self.table.name
             )),
-            FileChange::Rewrite => {}
+            FileChange::Attachment if has_key => self.warn(&format!(
+                "{name} has a new partition with rows; if it was detached while the sink deleted some of them, run RESUME {} \
+                 RESYNC",
+                self.table.name
+            )),
+            FileChange::Rewrite | FileChange::Attachment => {}
         }
         Ok(has_key && change == FileChange::Truncation)
     }

@@ -1,5 +1,6 @@
 //! The changes that wait for another row or a partition: their memory, and the effort that their retries take.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,8 +21,8 @@ const BYTES_MAX: usize = 512 << 20;
 /// Each commit stores their offsets, so a transaction lasts longer the more there are.
 const COMMIT_INTERVAL_PER_CHANGE: Duration = Duration::from_micros(10);
 
-/// Each refusal costs PostgreSQL two failed statements and some dead rows. So a retry takes slices, and ends once it has
-/// spent this long on changes that still wait.
+/// A refusal that no query can predict costs PostgreSQL two failed statements and some dead rows. So a retry takes slices,
+/// and ends once it has spent this long on changes that still wait.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(1);
 const SLICE_ROWS_MIN: usize = 256;
 
@@ -86,7 +87,9 @@ impl Writer<'_> {
 
     /// In the open transaction. It starts with the changes that are new, and then takes those that were tried longest ago.
     pub(super) async fn retry(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
-        let mut untried = std::mem::take(&mut self.waiting);
+        let start = Instant::now();
+        let orphans = self.take_orphans().await?;
+        let (search_time, mut untried) = (start.elapsed(), std::mem::take(&mut self.waiting));
         untried.sort_by_key(|(it, _)| has_reached(&progress.retried, it.position.partition, it.position.offset));
         progress.retried.clone_from(&progress.reached.positions);
         let (mut untried, mut rows, mut failed_for) = (untried.into_iter(), SLICE_ROWS_MIN, Duration::ZERO);
@@ -108,8 +111,18 @@ impl Writer<'_> {
                 false => progress.next_trial_at = Instant::now() + TRIAL_BACKOFF * start.elapsed(),
             }
         }
-        progress.next_retry_at = Instant::now() + RETRY_INTERVAL_MIN.max(RETRY_BACKOFF * failed_for);
+        self.waiting.extend(orphans);
+        progress.next_retry_at = Instant::now() + RETRY_INTERVAL_MIN.max(RETRY_BACKOFF * (search_time + failed_for));
         Ok(())
+    }
+
+    /// Removes the changes that need no retry, since their parents are still missing.
+    async fn take_orphans(&mut self) -> Result<Vec<(Change, Refusal)>> {
+        let changes = Vec::from_iter(self.waiting.iter().map(|it| &it.0));
+        let orphans = self.target.orphans(self.session.client().await?, &changes).await?;
+        let mut refusals: HashMap<_, _> = orphans.into_iter().map(|(change, refusal)| (id(change), refusal)).collect();
+        let taken = Vec::from_iter(self.waiting.extract_if(.., |it| refusals.contains_key(&id(&it.0))));
+        Ok(taken.into_iter().filter_map(|(change, _)| refusals.remove(&id(&change)).map(|it| (change, it))).collect())
     }
 
     pub(super) async fn retry_all(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
