@@ -98,7 +98,8 @@ pub trait SinkInput {
     async fn first_of_their_keys(&mut self, changes: &[Change]) -> Result<Vec<FirstRow>>;
 
     /// The partitions and offsets of those upserts among the changes whose keys have a further change to come. It reads the
-    /// rest of their partitions; until [`SinkInput::next`] returns again, a further call reads only what was appended.
+    /// rest of their partitions; until [`SinkInput::next`] returns again, a further call reads only what was appended, and
+    /// adds to the earlier result.
     async fn superseded(&mut self, changes: &[&Change]) -> Result<HashSet<(i32, i64)>>;
 
     /// These changes, and those before them, need no more delivery. This is stored within a second.

@@ -342,6 +342,19 @@ def test_a_table_that_is_truncated_and_reloaded_loses_the_deleted_rows_of_the_si
     db.wait_rows("TABLE o ORDER BY 1", [(2, "mine"), (3, "a")])
 
 
+def test_truncating_a_partition_repeats_no_deletion_in_another(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.add("t")
+    db.execute("""
+        CREATE TABLE o (LIKE t INCLUDING INDEXES) PARTITION BY LIST (id); CREATE TABLE o1 PARTITION OF o FOR VALUES IN (1, 2);
+        CREATE TABLE o2 PARTITION OF o DEFAULT; INSERT INTO o TABLE t""")
+    leat.sql(sink("o", "o") + "INSERT INTO o SELECT * FROM t START FROM LATEST")
+    db.execute("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (3, 'a')")
+    db.wait_rows("SELECT id FROM o ORDER BY 1", [(2,), (3,)])
+    db.execute("INSERT INTO o VALUES (1, 'mine'); TRUNCATE o2")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, "mine"), (2, "b"), (3, "a")])
+
+
 def test_a_resync_deletes_the_rows_that_a_detached_partition_has_kept(rig: Rig) -> None:
     source, db, leat = Source(rig), rig.db, rig.leat
     source.add("t")

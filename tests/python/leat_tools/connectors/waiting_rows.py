@@ -59,7 +59,7 @@ def test_missing_parents_cost_few_failed_statements(rig: Rig) -> None:
     source.create("t", "id int PRIMARY KEY, v text, previous int, n int", rows)
     source.read("t")
     db.execute("""
-        CREATE TABLE names (n numeric, v varchar(3), PRIMARY KEY (v, n)); INSERT INTO names VALUES (1.0, 'a');
+        CREATE TABLE names (n bigint, v varchar(3), PRIMARY KEY (v, n)); INSERT INTO names VALUES (1, 'a');
         CREATE TABLE o (LIKE t INCLUDING INDEXES, FOREIGN KEY (n, v) REFERENCES names (n, v));
         CREATE TABLE chain (LIKE t INCLUDING INDEXES, FOREIGN KEY (previous) REFERENCES chain)""")
     # Each failed statement takes an id.
@@ -91,16 +91,69 @@ def test_a_parent_that_a_query_cannot_see_is_not_missing(rig: Rig) -> None:
     db.wait_rows("SELECT count(seen) FROM old", [(18,)])
 
 
+def test_a_parent_whose_key_is_written_differently_is_not_missing(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", rows="SELECT n, CASE n WHEN 1 THEN 'late' ELSE 'a   ' END FROM generate_series(1, 20) n")
+    source.create("u", "id text PRIMARY KEY, partner text", "VALUES ('ann', 'Bob')")
+    source.read("t")
+    source.read("u")
+    db.execute("""
+        CREATE TABLE names (v char(4) PRIMARY KEY); INSERT INTO names VALUES ('a');
+        CREATE TABLE o (id int PRIMARY KEY, v text REFERENCES names);
+        CREATE EXTENSION citext; CREATE TABLE pairs (id citext PRIMARY KEY, partner citext REFERENCES pairs)""")
+    leat.sql(sink("o", "o", ", 'partitions'='1'") + sink("pairs", "pairs") + "INSERT INTO o SELECT * FROM t; INSERT INTO pairs SELECT * FROM u")
+    db.wait_rows("SELECT count(*) FROM o", [(19,)])
+    leat.wait_state("pairs", "retrying")
+    db.execute("INSERT INTO u VALUES ('bob', 'Ann')")
+    db.wait_rows("SELECT count(*) FROM pairs", [(2,)])
+
+
 def test_a_parent_gets_another_key_and_keeps_its_unique_value(rig: Rig) -> None:
     source, db, leat = Source(rig), rig.db, rig.leat
-    columns = "id int PRIMARY KEY, email text UNIQUE, boss int REFERENCES {} ON UPDATE CASCADE"
-    source.create("t", columns.format("t"), "VALUES (1, 'a', NULL), (2, 'b', 1)")
+    source.create("t", "id int PRIMARY KEY, email text, boss int REFERENCES t ON UPDATE CASCADE", "VALUES (1, 'a', NULL), (2, 'b', 1)")
     source.read("t")
-    db.execute(f"CREATE TABLE o ({columns.format('o')})")
-    leat.sql(sink("o", "o", ", 'sink.buffer-flush.max-rows'='1'") + "INSERT INTO o SELECT * FROM t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, email text UNIQUE, boss int REFERENCES o)")
+    leat.sql(sink("o", "o", ", 'sink.buffer-flush.max-rows'='100'") + "INSERT INTO o SELECT * FROM t")
+    for change in (
+        "SELECT",
+        "UPDATE t SET id = -1 WHERE id = 1",
+        "UPDATE t SET id = -2 WHERE id = -1; INSERT INTO t VALUES (0, 'b', NULL)",
+        "INSERT INTO t SELECT n, n, -2 FROM generate_series(3, 400) n",
+        "UPDATE t SET id = -3 WHERE id = -2",
+    ):
+        db.execute(change)
+        db.wait_rows("TABLE o ORDER BY 1", db.execute("SELECT * FROM t WHERE id <> 0 ORDER BY 1"))
+    assert leat.wait_state("o", "running")["rejected"] == 1
+
+
+def test_a_table_that_refers_to_itself_can_have_a_rule(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, parent int", "VALUES (1, NULL), (2, 1)")
+    source.read("t")
+    db.execute("""
+        CREATE TABLE o (id int PRIMARY KEY, parent int REFERENCES o); CREATE TABLE audit (id int);
+        CREATE RULE audited AS ON DELETE TO o DO ALSO INSERT INTO audit VALUES (OLD.id)""")
+    leat.sql(sink("o", "o", ", 'partitions'='1'") + "INSERT INTO o SELECT * FROM t")
     db.wait_rows("SELECT count(*) FROM o", [(2,)])
-    db.execute("UPDATE t SET id = 4 WHERE id = 1")
-    db.wait_rows("TABLE o ORDER BY 1", [(2, "b", 4), (4, "a", None)])
+    db.execute("DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (3, 1)")
+    db.wait_rows("TABLE o ORDER BY 1", [(1, None), (3, 1)])
+    assert db.execute("TABLE audit") == [(2,)]
+
+
+def test_a_parent_that_changes_again_stays_while_its_children_fill_the_memory(rig: Rig) -> None:
+    source, db, leat = small_broker(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, parent int, v text, filler text", "VALUES (0, NULL, 'late', '')")
+    source.read("t")
+    db.execute(f"{NAMES}; CREATE TABLE o (LIKE t INCLUDING INDEXES, FOREIGN KEY (v) REFERENCES names, FOREIGN KEY (parent) REFERENCES o)")
+    leat.sql(sink("o", "o", ", 'partitions'='1'") + "INSERT INTO o SELECT * FROM t")
+    leat.wait_state("o", "retrying")
+    leat.sql("PAUSE o")
+    db.execute(f"INSERT INTO t SELECT n, 0, 'a', {WIDE} FROM generate_series(1, {COUNT}) n; UPDATE t SET filler = 'y' WHERE id = 0")
+    leat.wait_rows("SELECT COUNT(*) FROM o WHERE filler = 'y'", [(1,)])
+    leat.sql("RESUME o")
+    source.waits("o", "leat.memory.bytes")
+    db.execute("INSERT INTO names VALUES ('late')")
+    db.wait_rows("SELECT count(*) FROM o", [(COUNT + 1,)])
 
 
 def test_a_commit_that_the_database_loses_while_a_row_waits_is_repeated(rig: Rig) -> None:

@@ -15,12 +15,13 @@ use crate::task::Task;
 pub(super) struct Lookahead<'a> {
     writers: Option<Writers<'a>>,
     next_offsets: HashMap<i32, i64>,
+    superseded: HashSet<(i32, i64)>,
 }
 
 impl<'a> Lookahead<'a> {
     /// `writers` must not have read any record.
     pub(super) fn new(writers: Option<Writers<'a>>) -> Lookahead<'a> {
-        Lookahead { writers, next_offsets: HashMap::new() }
+        Lookahead { writers, next_offsets: HashMap::new(), superseded: HashSet::new() }
     }
 
     /// See [`leat_connector_api::SinkInput::superseded`].
@@ -30,7 +31,7 @@ impl<'a> Lookahead<'a> {
         (decoder, primary_key): (&mut RowDecoder<'_>, &[usize]),
         changes: &[&Change],
     ) -> Result<HashSet<(i32, i64)>> {
-        let (mut upserts, mut superseded) = (BTreeMap::<i32, HashMap<&Bytes, &Change>>::new(), HashSet::new());
+        let mut upserts = BTreeMap::<i32, HashMap<&Bytes, &Change>>::new();
         for change in changes.iter().filter(|it| it.value.is_some()) {
             upserts.entry(change.position.partition).or_default().extend(change.key.iter().map(|key| (key, *change)));
         }
@@ -51,7 +52,7 @@ impl<'a> Lookahead<'a> {
                         && decoder.decode(&record, &mut later) == Ok(true)
                         && primary_key.iter().all(|&column| later.row[column] == upsert.row[column])
                     {
-                        superseded.insert((partition, upsert.position.offset));
+                        self.superseded.insert((partition, upsert.position.offset));
                     }
                 }
                 Ok(())
@@ -59,6 +60,6 @@ impl<'a> Lookahead<'a> {
             scan.await?;
             self.next_offsets.insert(partition, end.max(start));
         }
-        Ok(superseded)
+        Ok(self.superseded.clone())
     }
 }

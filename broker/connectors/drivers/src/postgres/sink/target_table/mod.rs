@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use leat_connector_api::{Change, Context, Error, Result, Table};
+use tokio::time::Instant;
 
 use super::binding::Binding;
 use crate::postgres::client::{self, Client, quote_identifier};
@@ -26,7 +27,7 @@ const PROPERTIES: &str = "
         WHERE conrelid = c.oid AND contype IN ('p', 'u') AND condeferrable AND conkey @> $2 AND conkey <@ $2),
         EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid AND confrelid = c.oid AND confdeltype IN ('c', 'n', 'd')),
         relkind <> 'v' AND pg_catalog.has_table_privilege(c.oid, 'SELECT'),
-        EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid AND confrelid = c.oid)
+        EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid AND confrelid = c.oid) AND NOT relhasrules
     FROM pg_catalog.pg_class c WHERE c.oid = $1";
 
 /// How often, and how far apart, a whole batch is tried again for a referenced row, before it is searched.
@@ -35,6 +36,9 @@ const REFERENCE_DELAY: Duration = Duration::from_millis(100);
 
 /// Halving finds the missing parents of so many rows, and a query those of more.
 const SEARCHED_ROWS_MAX: usize = 8;
+
+/// The time for finding the duplicates among changes that are tried together.
+const TRIAL_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Why changes cannot be applied.
 pub(super) struct Refusal {
@@ -90,7 +94,7 @@ pub(super) struct Target {
     insert: String,
     /// Only with a primary key.
     delete: Option<String>,
-    /// For a table that refers to itself: both in one statement, at whose end PostgreSQL checks the references. So a parent can
+    /// For a table that refers to itself and has no rules: both in one statement, at whose end PostgreSQL checks the references. So a parent can
     /// be replaced by one that takes over its children and its unique values.
     delete_and_insert: Option<String>,
     /// The key is deferrable, which `ON CONFLICT` does not support.
@@ -256,9 +260,27 @@ impl Target {
         Ok(unapplied.changes())
     }
 
-    /// Whether the changes would succeed together. It changes nothing.
-    pub(super) async fn would_accept(&self, client: &mut Client, changes: &[&Change]) -> Result<bool> {
-        Ok(!matches!(self.try_together(client, changes).await?, Outcome::Refused(_)))
+    /// If the changes would succeed together with the `conflicts` whose values they release: all those. It changes nothing.
+    pub(super) async fn accepted_together<'a>(
+        &self,
+        client: &mut Client,
+        mut changes: Vec<&'a Change>,
+        conflicts: &[&'a Change],
+    ) -> Result<Option<HashSet<(i32, i64)>>> {
+        let (mut parts, mut is_accepted, mut deadline) = (vec![conflicts], false, None);
+        while let Some(part) = parts.pop().filter(|_| deadline.is_none_or(|it| Instant::now() < it)) {
+            let all = [&changes[..], part].concat();
+            // Unique values are checked before references.
+            match self.try_together(client, &all).await? {
+                Outcome::Refused(Refusal { is_conflict: true, .. }) if part.len() > 1 => {
+                    parts.extend([&part[part.len() / 2..], &part[..part.len() / 2]]);
+                }
+                Outcome::Refused(Refusal { is_conflict: true, .. }) => {}
+                outcome => (changes, is_accepted) = (all, !matches!(outcome, Outcome::Refused(_))),
+            }
+            deadline.get_or_insert(Instant::now() + TRIAL_TIME_MAX);
+        }
+        Ok(is_accepted.then(|| changes.into_iter().map(id).collect()))
     }
 
     async fn try_together(&self, client: &mut Client, changes: &[&Change]) -> Result<Outcome> {

@@ -12,11 +12,19 @@ const QUERY_ROWS_MAX: usize = 10_000;
 
 /// The columns of those foreign keys whose checks a query can predict. A `BEFORE` trigger (type 2) of inserts (4) or
 /// updates (16) may change a reference, or add its parent. An old row need not satisfy a key that is `NOT VALID`.
+///
+/// The last field says whether the query can compare the columns as PostgreSQL does: their types must be alike, and within one
+/// table, equal values must have the same text.
 const FOREIGN_KEYS: &str = "
-    SELECT conname, confrelid::regclass, confrelid = conrelid, k.own, k.other, quote_ident(attname), k.op::regoper
+    SELECT conname, confrelid::regclass, confrelid = conrelid, k.own, k.other, quote_ident(b.attname), k.op::regoper,
+        (a.atttypid = b.atttypid AND (confrelid <> conrelid OR a.atttypid = 'pg_catalog.uuid'::regtype))
+        OR ARRAY[a.atttypid, b.atttypid] <@ '{pg_catalog.int2,pg_catalog.int4,pg_catalog.int8}'::regtype[]::oid[]
+        OR (ARRAY[a.atttypid, b.atttypid] <@ '{pg_catalog.text,pg_catalog.varchar}'::regtype[]::oid[]
+            AND (SELECT collisdeterministic FROM pg_catalog.pg_collation WHERE oid = b.attcollation))
     FROM pg_catalog.pg_constraint c JOIN pg_catalog.pg_class p ON p.oid = confrelid,
-        unnest(conkey, confkey, conpfeqop) k (own, other, op), pg_catalog.pg_attribute
-    WHERE (attrelid, attnum) = (confrelid, k.other) AND conrelid = $1 AND contype = 'f' AND conparentid = 0 AND convalidated
+        unnest(conkey, confkey, conpfeqop) k (own, other, op), pg_catalog.pg_attribute a, pg_catalog.pg_attribute b
+    WHERE (a.attrelid, a.attnum, b.attrelid, b.attnum) = (conrelid, k.own, confrelid, k.other)
+        AND conrelid = $1 AND contype = 'f' AND conparentid = 0 AND convalidated
         AND to_jsonb(c) ->> 'conperiod' IS DISTINCT FROM 'true' AND NOT relrowsecurity
         AND pg_catalog.has_table_privilege(p.oid, 'SELECT') AND pg_catalog.has_schema_privilege(relnamespace, 'USAGE')
         AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgtype & 2 <> 0 AND tgtype & 20 <> 0
@@ -41,7 +49,8 @@ impl Target {
         let columns = client.query(FOREIGN_KEYS, &[&self.relation.oid.to_string()]).await?;
         // By the name of the foreign key and the parent's key; and for each upsert, the parents that it supplies.
         let (mut missing, mut supplied) = (HashMap::<_, MissingParent>::new(), vec![Vec::new(); upserts.len()]);
-        for columns in columns.chunk_by(|one, next| one.text(0) == next.text(0)) {
+        let keys = columns.chunk_by(|one, next| one.text(0) == next.text(0));
+        for columns in keys.filter(|columns| columns.iter().all(|it| it.is_true(7))) {
             let (name, rows) = (columns[0].text(0), self.references(client, columns, &upserts).await?);
             for (index, row) in rows.iter().enumerate() {
                 if let Some(key) = row.get(0) {

@@ -75,7 +75,8 @@ impl Writer<'_> {
             let replay = match unfinished_replay {
                 Some(replay) if !is_resync && !is_copy => replay,
                 replay => {
-                    let is_of_copy = is_copy || is_lost || replay.is_some_and(|it| it.is_of_copy);
+                    // A truncation may be that of one partition.
+                    let is_of_copy = is_replaced || is_lost || replay.is_some_and(|it| it.is_of_copy);
                     Replay { is_of_copy, committed: Vec::new() }
                 }
             };

@@ -50,8 +50,11 @@ impl Writer<'_> {
         if !has_room {
             let changes = Vec::from_iter(self.waiting.iter().map(|it| &it.0));
             let superseded = keep_alive(self.session.client().await?, input.superseded(&changes)).await?;
-            self.waiting.retain(|it| !superseded.contains(&id(&it.0)));
-            has_room = self.has_room(input);
+            // A few would not repay the next search, and the others may wait for just those.
+            if 2 * changes.iter().filter(|it| superseded.contains(&id(it))).count() >= changes.len() {
+                self.waiting.retain(|it| !superseded.contains(&id(&it.0)));
+                has_room = self.has_room(input);
+            }
         }
         let reason = self.waiting.first().map(|(_, refusal)| match (self.describe_wait(&refusal.reason), has_room) {
             (wait, true) => wait,
@@ -102,18 +105,31 @@ impl Writer<'_> {
             rows = if 2 * refused_count > rows { SLICE_ROWS_MIN } else { BATCH_ROWS_MAX.min(2 * rows) };
         }
         self.waiting.splice(..0, untried);
-        // Rows that refer to each other may succeed only together.
-        let start = Instant::now();
-        if self.waiting.len() > SLICE_ROWS_MIN && start >= progress.next_trial_at {
-            let changes = Vec::from_iter(self.waiting.iter().map(|it| &it.0));
-            match self.target.would_accept(self.session.client().await?, &changes).await? {
-                true => self.retry_all(input, progress).await?,
-                false => progress.next_trial_at = Instant::now() + TRIAL_BACKOFF * start.elapsed(),
-            }
+        let is_split =
+            self.waiting.len() > SLICE_ROWS_MIN || !(self.waiting.is_empty() || progress.deferred.is_empty());
+        if is_split && Instant::now() >= progress.next_trial_at {
+            self.retry_together(input, progress).await?;
         }
         self.waiting.extend(orphans);
         progress.next_retry_at = Instant::now() + RETRY_INTERVAL_MIN.max(RETRY_BACKOFF * (search_time + failed_for));
         Ok(())
+    }
+
+    /// Rows that refer to each other, or that take over a unique value, may succeed only in one statement.
+    async fn retry_together(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {
+        let (start, deferred) = (Instant::now(), progress.deferred.iter().filter(|it| it.0.value.is_some()));
+        let (references, conflicts): (Vec<_>, Vec<_>) =
+            self.waiting.iter().chain(deferred).partition(|it| it.1.is_reference);
+        let [references, conflicts] = [references, conflicts].map(|it| Vec::from_iter(it.into_iter().map(|it| &it.0)));
+        let Some(ids) = self.target.accepted_together(self.session.client().await?, references, &conflicts).await?
+        else {
+            progress.next_trial_at = Instant::now() + TRIAL_BACKOFF * start.elapsed();
+            return Ok(());
+        };
+        let is_accepted = |it: &mut (Change, Refusal)| ids.contains(&id(&it.0));
+        let accepted = self.waiting.extract_if(.., is_accepted).chain(progress.deferred.extract_if(.., is_accepted));
+        let accepted = Vec::from_iter(accepted.map(|it| it.0));
+        self.apply(input, progress, &accepted, Pass::Retry).await
     }
 
     /// Removes the changes that need no retry, since their parents are still missing.
