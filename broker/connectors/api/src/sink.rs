@@ -51,6 +51,9 @@ pub trait SinkInput {
     /// For each partition that has one, the last record that was delivered.
     fn positions(&self) -> Vec<Position>;
 
+    /// Whether the cluster has feature level 6. Until then, release 0.4.0 may continue from a position in the target.
+    fn has_level_6(&self) -> bool;
+
     /// Identifies this run. The first call commits it, so that successors recognize it, and a copy of
     /// the cluster does not. A driver stores it with the positions that it keeps in the target.
     async fn writer_id(&mut self) -> u64;

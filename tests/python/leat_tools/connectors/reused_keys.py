@@ -375,6 +375,7 @@ def test_a_resync_deletes_the_rows_that_a_detached_partition_has_kept(rig: Rig) 
     source.warns("o", "detached")
     leat.sql("RESUME o RESYNC; RESUME keys RESYNC")
     db.wait_rows("TABLE o ORDER BY 1", [(2, "c"), (3, "mine")])
+    assert "detached" not in str(leat.connectors()["o"]["warnings"])
     # A key alone does not tell whose row it is.
     db.wait_rows("TABLE keys ORDER BY 1", [(1,), (2,)])
 

@@ -1,5 +1,8 @@
 """A sink reads past the rows that wait, since what releases them may come later in its topic."""
 
+from functools import partial
+
+from ..wait import wait_until
 from .own_rows import copied, sink
 from .postgres_source import Source
 from .rig import Rig
@@ -154,6 +157,46 @@ def test_a_parent_that_changes_again_stays_while_its_children_fill_the_memory(ri
     source.waits("o", "leat.memory.bytes")
     db.execute("INSERT INTO names VALUES ('late')")
     db.wait_rows("SELECT count(*) FROM o", [(COUNT + 1,)])
+
+
+def test_a_sink_without_a_key_reads_on_to_a_parent_and_repeats_no_row(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    db.execute("CREATE TABLE o (id int UNIQUE, parent int REFERENCES o (id))")
+    leat.sql(sink("o", "o", ", 'partitions'='1', 'sink.buffer-flush.max-rows'='2'"))
+    leat.sql("INSERT INTO o VALUES (1, 9), (2, 3), (NULL, NULL), (NULL, NULL), (NULL, 2), (3, NULL)")
+    db.wait_rows("SELECT count(*) FROM o", [(5,)])
+    leat.kill(1)
+    leat.start(1)
+    leat.sql("RESUME o RESYNC; INSERT INTO o VALUES (9, NULL)")
+    db.wait_rows("TABLE o ORDER BY 1, 2", [(1, 9), (2, 3), (3, None), (9, None), (None, 2), (None, None), (None, None)])
+    assert leat.wait_state("o", "running")["rejected"] == 0
+
+
+def test_rows_that_may_not_wait_get_the_parents_of_their_own_transaction(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, parent int", "SELECT n, NULLIF(n + 1, 31) FROM generate_series(1, 30) n UNION SELECT 0, -1")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, parent int REFERENCES o)")
+    leat.sql(sink("o", "o", ", 'sink.retry-references'='false', 'sink.buffer-flush.max-rows'='10'") + "INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(30,)])
+    assert len(leat.consume("o-rejected")) == 1
+
+
+def test_a_sink_stays_retrying_while_its_waiting_row_changes(rig: Rig) -> None:
+    db, leat = rig.db, copied(rig).leat
+    db.execute(f"{NAMES}; ALTER TABLE o ADD FOREIGN KEY (v) REFERENCES names")
+    leat.sql("INSERT INTO o SELECT * FROM t")
+    assert "waiting rows: 1" in leat.wait_state("o", "retrying")["error"]
+
+    def reports(value: str) -> bool:
+        connector = leat.connectors()["o"]
+        assert connector["state"] == "retrying", connector
+        return value in connector["error"]
+
+    for value in "first", "second", "third":
+        db.execute(f"UPDATE t SET v = '{value}' WHERE id = 2")
+        wait_until(f"it waits for {value}", partial(reports, value))
+    assert sum(log.count("a connector is blocked") for log in rig.logs().values()) == 1
 
 
 def test_a_commit_that_the_database_loses_while_a_row_waits_is_repeated(rig: Rig) -> None:

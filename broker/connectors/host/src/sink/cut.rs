@@ -1,6 +1,8 @@
 //! Makes a table sink read the results of a pipeline up to one of its boundaries at a time.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashSet};
+use std::rc::Rc;
 use std::time::Duration;
 
 use leat_client::{ConsumerRecord, Start};
@@ -27,6 +29,8 @@ pub(super) struct Cuts<'a> {
     /// At most one. It runs by itself, since it would hold the pipeline's gate while the driver does not poll it.
     request: JoinSet<Option<Ends>>,
     next_request_at: tokio::time::Instant,
+    /// The status shows the wait for a request. Any other reason there is the driver's.
+    is_reported: Rc<Cell<bool>>,
     /// The boundary that is being read up to.
     ends: Option<Ends>,
     /// The partitions that are paused beyond it, with the offsets at which they continue.
@@ -43,6 +47,7 @@ impl<'a> Cuts<'a> {
             table,
             request: JoinSet::new(),
             next_request_at,
+            is_reported: Rc::default(),
             ends: None,
             overruns: BTreeMap::new(),
             reinsertions: Reinsertions::default(),
@@ -58,12 +63,14 @@ impl<'a> Cuts<'a> {
         let (table, topic, at) = (self.table, self.progress.topic.id, self.next_request_at);
         let (pipelines, status) = (self.task.pipelines.clone(), self.task.status.clone());
         if self.request.is_empty() {
+            let is_reported = self.is_reported.clone();
             self.request.spawn_local(async move {
                 tokio::time::sleep_until(at).await;
                 loop {
                     match boundary::find(&pipelines, topic, TIMEOUT).await {
                         Ok(ends) => return Some(ends),
                         Err(NoBoundary::Timeout(writer)) => {
+                            is_reported.set(true);
                             status.blocked(table, Some(&format!("it waits for {} to complete a cut", writer.name)));
                         }
                         Err(_) => return None,
@@ -76,7 +83,9 @@ impl<'a> Cuts<'a> {
         let joined = self.request.join_next().await;
         self.ends = joined.and_then(|it| it.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())));
         self.progress.awaits_boundary.set(false);
-        self.task.status.blocked(table, None);
+        if self.is_reported.take() {
+            self.task.status.blocked(table, None);
+        }
         if self.ends.is_some() {
             self.next_request_at = tokio::time::Instant::now() + INTERVAL;
         }

@@ -115,10 +115,6 @@ impl<'a> Input<'a> {
         Ok(input)
     }
 
-    fn has_level_6(&self) -> bool {
-        self.task.server.image().level() >= SQL_REVISION_LEVEL
-    }
-
     /// A new sink does without the records that were deleted before it was created. So does one after `RESYNC`, also
     /// without those that it has delivered, which retention may delete before its driver starts.
     async fn set_first_offsets(&self, is_resync: bool) -> Result<()> {
@@ -299,6 +295,10 @@ impl<'a> Input<'a> {
 impl SinkInput for Input<'_> {
     fn positions(&self) -> Vec<Position> {
         self.progress.state.borrow().delivered.clone()
+    }
+
+    fn has_level_6(&self) -> bool {
+        self.task.server.image().level() >= SQL_REVISION_LEVEL
     }
 
     async fn writer_id(&mut self) -> u64 {

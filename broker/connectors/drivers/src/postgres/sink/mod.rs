@@ -112,7 +112,8 @@ impl Sink for PostgresSink {
         let offsets = Offsets::new(&relation.schema, table);
         offsets.create_table(client).await?;
         let target = Target::open(cx, client, table, relation).await?;
-        Writer { cx, table, session, target, offsets, settings: Settings::of(table)?, waiting: Vec::new() }
+        let settings = Settings::of(table)?;
+        Writer { cx, table, session, target, offsets, settings, waiting: Vec::new(), reports_waiting: false }
             .run(input)
             .await
     }

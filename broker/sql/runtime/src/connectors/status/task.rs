@@ -142,7 +142,7 @@ impl TaskStatus {
         let mut previous = std::mem::take(&mut progress.tables);
         for table in tables {
             let mut old = previous.remove(&table.id).unwrap_or_default();
-            if old.report.is_paused && !table.is_paused {
+            if (old.report.is_paused && !table.is_paused) || old.report.resync_id != table.resync_id {
                 old.warnings = Warnings::default();
             }
             let mut report = TableReport {

@@ -27,7 +27,7 @@ const PROPERTIES: &str = "
         WHERE conrelid = c.oid AND contype IN ('p', 'u') AND condeferrable AND conkey @> $2 AND conkey <@ $2),
         EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid AND confrelid = c.oid AND confdeltype IN ('c', 'n', 'd')),
         relkind <> 'v' AND pg_catalog.has_table_privilege(c.oid, 'SELECT'),
-        EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid AND confrelid = c.oid) AND NOT relhasrules
+        EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = c.oid AND confrelid = c.oid), relhasrules
     FROM pg_catalog.pg_class c WHERE c.oid = $1";
 
 /// How often, and how far apart, a whole batch is tried again for a referenced row, before it is searched.
@@ -101,6 +101,7 @@ pub(super) struct Target {
     uses_merge: bool,
     is_unlogged: bool,
     can_read_ctid: bool,
+    pub(super) refers_to_itself: bool,
     /// Deleting a row changes those of this table that refer to it.
     pub(super) cascades: bool,
 }
@@ -124,10 +125,12 @@ impl Target {
             bindings,
             insert,
             delete,
-            delete_and_insert: delete_and_insert.filter(|_| properties.is_true(5) && !properties.is_true(3)),
+            delete_and_insert: delete_and_insert
+                .filter(|_| properties.is_true(5) && !properties.is_true(3) && !properties.is_true(6)),
             uses_merge,
             is_unlogged: properties.is_true(1),
             can_read_ctid: properties.is_true(4),
+            refers_to_itself: properties.is_true(5),
             cascades: properties.is_true(3),
         };
         target.explain(client, properties.text(0)).await?;

@@ -62,6 +62,7 @@ pub(super) struct Writer<'a> {
     /// The changes that a foreign key or a missing partition has refused, with the reasons. Later changes are committed
     /// meanwhile, since another sink may wait for one of them, but the position in the database stays before these.
     pub(super) waiting: Vec<(Change, Refusal)>,
+    pub(super) reports_waiting: bool,
 }
 
 /// How far a transaction has come with some changes.
@@ -90,7 +91,7 @@ struct Progress {
     next_trial_at: Instant,
     foreign_rows: ForeignRows,
     /// The changes that are applied at the end of the transaction, since the order within a cut is arbitrary: those that
-    /// conflict with another row, and deletions that could cascade to a row which is about to move.
+    /// conflict with another row or may not wait for one, and deletions that could cascade to a row which is about to move.
     deferred: Vec<(Change, Refusal)>,
     deferred_bytes: usize,
 }
@@ -291,19 +292,21 @@ impl Writer<'_> {
             ));
         }
         let (mut waiting, mut rejections) = (Vec::new(), Vec::new());
-        let can_defer = pass != Pass::Last && self.target.has_key() && refusals.iter().any(|it| it.1.is_conflict);
+        let is_deferred = |it: &Refusal| it.is_conflict || (it.is_reference && !self.settings.retries_references);
+        let can_defer = pass != Pass::Last && self.target.has_key() && refusals.iter().any(|it| is_deferred(&it.1));
         let latest = if can_defer { latest() } else { HashSet::new() };
         // A change that waits, or one that is yet to be read, may release the value that another conflicts with.
         let is_partial = !self.waiting.is_empty() || progress.is_replaying() || input.is_within_cut();
         let conflicts_wait = pass == Pass::Last && (is_partial || refusals.iter().any(|it| it.1.is_reference));
+        // Appends keep their order unless a later one may be the parent. Release 0.4.0 would repeat those of a lead.
+        let can_read_on = self.target.has_key() || (self.target.refers_to_itself && input.has_level_6());
         for (change, refusal) in refusals {
-            if refusal.is_conflict && latest.contains(&id(change)) && progress.defer(change) {
+            if is_deferred(&refusal) && latest.contains(&id(change)) && progress.defer(change) {
                 continue;
             }
             match (refusal.is_reference || (refusal.is_conflict && conflicts_wait)) && self.settings.retries_references
             {
-                // The later rows could not be written again without repeating them.
-                true if !self.target.has_key() => return Err(Error::Transient(self.describe_wait(&refusal.reason))),
+                true if !can_read_on => return Err(Error::Transient(self.describe_wait(&refusal.reason))),
                 true => waiting.push((waiting::detached(change), refusal)),
                 false => rejections.push((change, refusal.reason)),
             }

@@ -56,13 +56,12 @@ impl Writer<'_> {
             self.warn(UNKNOWN_ROWS);
         }
         let unfinished_replay = foreign_rows.replay.take();
-        needs_replay |= unfinished_replay.is_some();
         let has_written = !positions.is_empty() || !lead.positions.is_empty();
-        let is_truncated = match stored_files.as_ref().filter(|_| has_written && !is_replaced) {
+        let is_truncated = match stored_files.as_ref().filter(|_| has_written && !needs_replay) {
             Some(stored_files) => self.check_files(stored_files).await?,
             None => false,
         };
-        needs_replay |= is_truncated;
+        needs_replay |= is_truncated || unfinished_replay.is_some();
         let is_continued = !is_lost && stored.as_ref().is_some_and(|it| it.positions == positions);
         foreign_rows.applied.start(&positions, is_continued.then_some(&lead));
         let drops_lead = !lead.positions.is_empty() && (needs_replay || !is_continued);

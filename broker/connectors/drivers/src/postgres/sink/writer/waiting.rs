@@ -47,7 +47,7 @@ impl Writer<'_> {
     /// release them.
     pub(super) async fn check_waiting(&mut self, input: &mut dyn SinkInput) -> Result<bool> {
         let mut has_room = self.has_room(input);
-        if !has_room {
+        if !has_room && self.target.has_key() {
             let changes = Vec::from_iter(self.waiting.iter().map(|it| &it.0));
             let superseded = keep_alive(self.session.client().await?, input.superseded(&changes)).await?;
             // A few would not repay the next search, and the others may wait for just those.
@@ -56,16 +56,14 @@ impl Writer<'_> {
                 has_room = self.has_room(input);
             }
         }
-        let reason = self.waiting.first().map(|(_, refusal)| match (self.describe_wait(&refusal.reason), has_room) {
-            (wait, true) => wait,
-            (wait, false) => {
-                format!(
-                    "{} waiting rows fill its share of leat.memory.bytes, so it reads no more; {wait}",
-                    self.waiting.len()
-                )
-            }
+        let reason = self.waiting.first().map(|(_, refusal)| {
+            let limit = if has_room { "" } else { ", which fill its share of leat.memory.bytes, so it reads no more" };
+            format!("{} (waiting rows: {}{limit})", self.describe_wait(&refusal.reason), self.waiting.len())
         });
-        self.cx.reporter.blocked(self.table.id, reason.as_deref());
+        // Any other reason in the status is the host's.
+        if std::mem::replace(&mut self.reports_waiting, reason.is_some()) || reason.is_some() {
+            self.cx.reporter.blocked(self.table.id, reason.as_deref());
+        }
         Ok(has_room)
     }
 
