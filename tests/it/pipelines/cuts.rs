@@ -1,5 +1,7 @@
 //! What a pipeline publishes while its input flows.
 
+use std::io::Write;
+
 use leat_client::sql::{Event, Sql};
 use leat_client::{Consumer, Producer, ProducerRecord};
 use serde_json::{Value as Json, json};
@@ -85,7 +87,20 @@ fn transfers(round: i32, count: i32) -> Vec<ProducerRecord> {
 }
 
 /// On two cores, three clusters under load cannot keep up with it, and each query would wait for a growing backlog.
-static LOADED_CLUSTER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+/// Reports a wait to `tests/runner`, which does not count it against the test's time limit.
+async fn lock_loaded_cluster() -> tokio::sync::MutexGuard<'static, ()> {
+    static LOADED_CLUSTER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    if let Ok(guard) = LOADED_CLUSTER.try_lock() {
+        return guard;
+    }
+    let name = std::thread::current().name().expect("a test's thread").to_owned();
+    // libtest would capture `println!`.
+    let report = |state: &str| writeln!(std::io::stdout(), "test {name} {state}").expect("a standard output");
+    report("is waiting for a lock");
+    let guard = LOADED_CLUSTER.lock().await;
+    report("has acquired the lock");
+    guard
+}
 
 /// Sends transfers until it is stopped.
 struct Load {
@@ -152,7 +167,7 @@ async fn queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and
     if skip_unless_leat("queries_and_views_of_a_view_see_whole_cuts_through_failovers_pauses_and_rescaling") {
         return;
     }
-    let _turn = LOADED_CLUSTER.lock().await;
+    let _turn = lock_loaded_cluster().await;
     let mut cluster = Cluster::start(3, &["leat.pipeline.base.bytes=20000"]);
     let (mut sql, bootstrap) = (Sql::new(cluster.http_address(1)), cluster.bootstrap());
     sql.execute(&format!("{TRANSFERS}{BALANCES}{}", sums_view(2))).await.expect("two views");
@@ -192,7 +207,7 @@ async fn views_that_join_views_of_one_source_see_one_cut_of_it_through_failovers
     {
         return;
     }
-    let _turn = LOADED_CLUSTER.lock().await;
+    let _turn = lock_loaded_cluster().await;
     let mut cluster = Cluster::start(3, &["leat.pipeline.base.bytes=20000"]);
     let (mut sql, bootstrap) = (Sql::new(cluster.http_address(1)), cluster.bootstrap());
     let difference = |name: &str, partitions: i32, left: &str, right: &str| {
@@ -245,7 +260,7 @@ async fn views_with_temporal_filters_and_their_reader_have_the_same_current_time
     if skip_unless_leat("views_with_temporal_filters_and_their_reader_have_the_same_current_time") {
         return;
     }
-    let _turn = LOADED_CLUSTER.lock().await;
+    let _turn = lock_loaded_cluster().await;
     let mut cluster = Cluster::start(3, &[]);
     let (mut sql, bootstrap) = (Sql::new(cluster.http_address(1)), cluster.bootstrap());
     let producer = Producer::builder().bootstrap(&bootstrap).build().await.expect("a producer");
