@@ -185,10 +185,10 @@ def test_a_resync_repeats_no_waiting_deletion_that_release_0_4_has_since_applied
     db.wait_rows("TABLE o ORDER BY 1", [(1, "mine"), (2, "c")])
 
 
-def backed_up_sink(rig: Rig, options: str = "") -> Brokers:
+def backed_up_sink(rig: Rig, options: str = "", key: str = "PRIMARY KEY") -> Brokers:
     (rig.directory / "store").mkdir()
     leat = rig.brokers(settings={"leat.remote.url": f"file://{rig.directory}/store", "leat.connector.secret.key": "k" * 32})
-    rig.db.execute(f"CREATE TABLE o (id int PRIMARY KEY, v text); {NAMES}")
+    rig.db.execute(f"CREATE TABLE o (id int {key}, v text); {NAMES}")
     leat.sql(f"CREATE TABLE o WITH ('connector'='jdbc', 'table-name'='o', 'partitions'='1'{options}, {rig.db.options()})")
     return leat
 
@@ -215,6 +215,23 @@ def test_a_database_that_has_passed_a_waiting_row_can_be_ahead_of_a_restored_clu
     assert "RESUME o RESYNC" in leat.wait_state("o", "failed")["error"]
     leat.sql("RESUME o RESYNC")
     db.wait_rows("TABLE o ORDER BY 1", [(1, "late"), (3, "a")])
+
+
+def test_a_sink_without_a_key_skips_no_row_of_a_restored_cluster_after_a_wait(rig: Rig) -> None:
+    db, leat = rig.db, backed_up_sink(rig, key="UNIQUE REFERENCES o (id)")
+    leat.sql("INSERT INTO o VALUES (1, 'a')")
+    db.wait_rows("TABLE o", [(1, "a")])
+    leat.sql("INSERT INTO o VALUES (2, 'late')")
+    leat.wait_state("o", "retrying")
+    leat.command("backup")
+    leat.sql("INSERT INTO o VALUES " + ", ".join(f"({n}, 'a')" for n in range(100, 200)))
+    db.wait_rows("SELECT count(*) FROM o", [(101,)])
+    restore(rig, leat)
+    leat.sql("INSERT INTO o VALUES (3, 'a'); RESUME o")
+    assert "RESUME o RESYNC" in leat.wait_state("o", "failed")["error"]
+    db.execute("INSERT INTO names VALUES ('late')")
+    leat.sql("RESUME o RESYNC")
+    db.wait_rows("SELECT id FROM o WHERE id < 100 ORDER BY 1", [(1,), (2,), (3,)])
 
 
 def test_a_database_that_is_ahead_loses_only_the_deleted_rows_of_the_sink(rig: Rig) -> None:

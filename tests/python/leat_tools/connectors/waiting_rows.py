@@ -172,6 +172,73 @@ def test_a_sink_without_a_key_reads_on_to_a_parent_and_repeats_no_row(rig: Rig) 
     assert leat.wait_state("o", "running")["rejected"] == 0
 
 
+def test_a_sink_without_a_key_repeats_no_row_that_its_predecessor_commits_late(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    db.execute("CREATE TABLE o (id int UNIQUE, parent int REFERENCES o (id))")
+    leat.sql(sink("o", "o", ", 'partitions'='1'") + "INSERT INTO o VALUES (0, NULL)")
+    db.wait_rows("SELECT count(*) FROM o", [(1,)])
+    leat.sql("INSERT INTO o VALUES (1, 9), (NULL, 0)")
+    db.wait_rows("SELECT count(*) FROM o", [(2,)])
+    leat.sql("PAUSE o")
+    leat.wait_state("o", "paused")
+    # Undoes the sink's last transaction, and repeats it up to its commit.
+    lead = "leat_offsets WHERE jsonb_typeof(files -> 0 -> 1) = 'number' AND files -> 1 IS NULL"
+    db.execute(f"CREATE TABLE saved AS SELECT * FROM {lead}; DELETE FROM {lead}; DELETE FROM o WHERE id IS NULL")
+    assert db.execute("SELECT count(*), (SELECT count(*) FROM leat_offsets) > 0 FROM saved") == [(1, True)]
+    with db.connect() as session, session.transaction():
+        session.execute("UPDATE leat_offsets SET connector = connector; INSERT INTO leat_offsets TABLE saved; INSERT INTO o VALUES (NULL, 0)")
+        leat.sql("RESUME o")
+        db.wait_rows("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'", [(1,)])
+    leat.sql("INSERT INTO o VALUES (9, NULL)")
+    db.wait_rows("TABLE o ORDER BY 1", [(0, None), (1, 9), (9, None), (None, 0)])
+
+
+def test_a_duplicate_holds_up_no_ring_of_rows(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, next int, u int", "VALUES (0, NULL, 0)")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, next int REFERENCES o, u int UNIQUE)")
+    leat.sql(sink("o", "o", ", 'sink.buffer-flush.max-rows'='100'") + "INSERT INTO o SELECT * FROM t")
+    db.wait_rows("SELECT count(*) FROM o", [(1,)])
+    db.execute("INSERT INTO t SELECT n, n % 300 + 1, n FROM generate_series(1, 300) n UNION ALL SELECT -1, NULL, 0")
+    db.wait_rows("SELECT min(id), count(*) FROM o", [(0, 301)])
+    assert leat.wait_state("o", "running")["rejected"] == 1
+
+
+def test_an_orphan_holds_up_no_pair_of_rows_whatever_the_type_of_their_keys(rig: Rig) -> None:
+    source, db, leat = Source(rig), rig.db, rig.leat
+    source.create("t", "id text PRIMARY KEY, partner text", "VALUES ('1', '2')")
+    source.read("t")
+    types = {"of_numeric": "numeric", "of_char": "char(4)", "of_citext": "citext", "of_domain": "code"}
+    db.execute("CREATE EXTENSION citext; CREATE DOMAIN code AS varchar(4)")
+    for name, key in types.items():
+        db.execute(f"CREATE TABLE {name} (id {key} PRIMARY KEY, partner {key} REFERENCES {name})")
+        columns = "(id STRING PRIMARY KEY NOT ENFORCED, partner STRING)"
+        leat.sql(f"CREATE TABLE {name} {columns} WITH ('connector'='jdbc', 'table-name'='{name}', 'partitions'='1', {db.options()})")
+        leat.sql(f"INSERT INTO {name} SELECT * FROM t")
+        leat.wait_state(name, "retrying")
+    db.execute("INSERT INTO t VALUES ('5', '99')")
+    for name in types:
+        source.waits(name, "waiting rows: 2")
+    db.execute("INSERT INTO t VALUES ('2', '1')")
+    for name in types:
+        db.wait_rows(f"SELECT id::text FROM {name} ORDER BY 1", [("1",), ("2",)])
+
+
+def test_few_large_rows_that_have_since_moved_make_room_beside_many_small_ones(rig: Rig) -> None:
+    source, db, leat = small_broker(rig), rig.db, rig.leat
+    source.create("t", "id int PRIMARY KEY, v text, filler text", "SELECT -n, 'late', '' FROM generate_series(1, 200) n")
+    source.read("t")
+    db.execute(f"{NAMES}; CREATE TABLE o (LIKE t INCLUDING INDEXES, FOREIGN KEY (v) REFERENCES names)")
+    leat.sql(sink("o", "o", ", 'partitions'='1'") + "PAUSE o; INSERT INTO o SELECT * FROM t")
+    db.execute(f"INSERT INTO t SELECT n, 'gone', {WIDE} FROM generate_series(1, {COUNT}) n")
+    leat.wait_rows("SELECT COUNT(*) FROM o", [(COUNT + 200,)])
+    db.execute("UPDATE t SET v = 'a', filler = '' WHERE id > 0")
+    leat.wait_rows("SELECT COUNT(*) FROM o WHERE v = 'a'", [(COUNT,)])
+    leat.sql("RESUME o")
+    db.wait_rows("SELECT count(*) FROM o", [(COUNT,)])
+
+
 def test_rows_that_may_not_wait_get_the_parents_of_their_own_transaction(rig: Rig) -> None:
     source, db, leat = Source(rig), rig.db, rig.leat
     source.create("t", "id int PRIMARY KEY, parent int", "SELECT n, NULLIF(n + 1, 31) FROM generate_series(1, 30) n UNION SELECT 0, -1")

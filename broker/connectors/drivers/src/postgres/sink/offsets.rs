@@ -21,6 +21,8 @@ const PRIVILEGES: &str = "
     SELECT bool_and(pg_catalog.has_table_privilege(pg_catalog.to_regclass($1), privilege)), current_user
     FROM unnest(ARRAY['SELECT', 'INSERT', 'UPDATE']) privilege";
 
+const HAS_POSITIONS: &str = "positions <> '[]'";
+
 /// What the database contains of a sink's topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Checkpoint {
@@ -184,21 +186,25 @@ impl Offsets {
 
     /// With the version of its row, unless it is empty.
     pub(super) async fn lead(&self, client: &mut Client) -> Result<(Lead, Option<String>)> {
-        let sql = format!("SELECT positions, files, xmin FROM {} WHERE id = $1", self.name);
+        let sql = format!("SELECT positions, files, xmin FROM {} WHERE id = $1 AND {HAS_POSITIONS}", self.name);
         let row = client.query(&sql, &[&self.lead_id]).await?.pop().unwrap_or_default();
         let parts = decode(row.text(0)).zip(serde_json::from_str(row.text(1)).ok());
         let lead = parts.map_or_else(Lead::default, |(positions, waiting)| Lead { positions, waiting });
-        let version = (!lead.positions.is_empty()).then(|| row.text(2).to_owned());
-        Ok((lead, version))
+        Ok((lead, row.get(2).map(str::to_owned)))
     }
 
-    /// Fails if its row has another `version`. Returns the new one.
-    pub(super) async fn set_lead(&self, client: &mut Client, version: Option<&str>, lead: &Lead) -> Result<String> {
+    /// Fails unless its row has this `version`, or is empty if there is none. The checkpoint stands still while changes wait,
+    /// so only this reveals a commit that was lost, or a late one of a predecessor. The checkpoint's row must be locked.
+    pub(super) async fn check_lead(&self, client: &mut Client, version: Option<&str>) -> Result<()> {
+        let sql = format!("SELECT xmin, {HAS_POSITIONS} FROM {} WHERE id = $1", self.name);
+        let row = client.query(&sql, &[&self.lead_id]).await?.pop().unwrap_or_default();
+        let is_same = if version.is_some() { row.get(0) == version } else { !row.is_true(1) };
+        if is_same { Ok(()) } else { Err(self.position_has_changed()) }
+    }
+
+    /// Returns the new version of its row.
+    pub(super) async fn set_lead(&self, client: &mut Client, lead: &Lead) -> Result<String> {
         let sql = format!("SELECT xmin FROM {} WHERE id = $1", self.name);
-        if version.is_some() && client.query(&sql, &[&self.lead_id]).await?.pop().unwrap_or_default().get(0) != version
-        {
-            return Err(self.position_has_changed());
-        }
         let waiting = serde_json::to_string(&lead.waiting).unwrap_or_default();
         self.set_further_row(client, &self.lead_id, &lead.positions, &waiting).await?;
         Ok(client.query(&sql, &[&self.lead_id]).await?.pop().unwrap_or_default().text(0).to_owned())

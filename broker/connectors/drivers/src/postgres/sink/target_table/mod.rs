@@ -263,14 +263,14 @@ impl Target {
         Ok(unapplied.changes())
     }
 
-    /// If the changes would succeed together with the `conflicts` whose values they release: all those. It changes nothing.
+    /// If the changes would succeed together: they, and the `conflicts` whose values they release. It changes nothing.
     pub(super) async fn accepted_together<'a>(
         &self,
         client: &mut Client,
         mut changes: Vec<&'a Change>,
         conflicts: &[&'a Change],
     ) -> Result<Option<HashSet<(i32, i64)>>> {
-        let (mut parts, mut is_accepted, mut deadline) = (vec![conflicts], false, None);
+        let (mut parts, mut is_accepted, mut deadline, own_count) = (vec![conflicts], false, None, changes.len());
         while let Some(part) = parts.pop().filter(|_| deadline.is_none_or(|it| Instant::now() < it)) {
             let all = [&changes[..], part].concat();
             // Unique values are checked before references.
@@ -282,6 +282,10 @@ impl Target {
                 outcome => (changes, is_accepted) = (all, !matches!(outcome, Outcome::Refused(_))),
             }
             deadline.get_or_insert(Instant::now() + TRIAL_TIME_MAX);
+        }
+        if !is_accepted && own_count > 0 && !conflicts.is_empty() {
+            changes.truncate(own_count);
+            is_accepted = !matches!(self.try_together(client, &changes).await?, Outcome::Refused(_));
         }
         Ok(is_accepted.then(|| changes.into_iter().map(id).collect()))
     }

@@ -14,13 +14,13 @@ const QUERY_ROWS_MAX: usize = 10_000;
 /// updates (16) may change a reference, or add its parent. An old row need not satisfy a key that is `NOT VALID`.
 ///
 /// The last field says whether the query can compare the columns as PostgreSQL does: their types must be alike, and within one
-/// table, equal values must have the same text.
+/// table, equal values must have the same hash whatever the collation.
 const FOREIGN_KEYS: &str = "
     SELECT conname, confrelid::regclass, confrelid = conrelid, k.own, k.other, quote_ident(b.attname), k.op::regoper,
-        (a.atttypid = b.atttypid AND (confrelid <> conrelid OR a.atttypid = 'pg_catalog.uuid'::regtype))
+        (a.atttypid = b.atttypid AND confrelid <> conrelid)
         OR ARRAY[a.atttypid, b.atttypid] <@ '{pg_catalog.int2,pg_catalog.int4,pg_catalog.int8}'::regtype[]::oid[]
-        OR (ARRAY[a.atttypid, b.atttypid] <@ '{pg_catalog.text,pg_catalog.varchar}'::regtype[]::oid[]
-            AND (SELECT collisdeterministic FROM pg_catalog.pg_collation WHERE oid = b.attcollation))
+        OR ((a.atttypid = b.atttypid OR ARRAY[a.atttypid, b.atttypid] <@ '{pg_catalog.text,pg_catalog.varchar}'::regtype[]::oid[])
+            AND NOT EXISTS (SELECT FROM pg_catalog.pg_collation WHERE oid = b.attcollation AND NOT collisdeterministic))
     FROM pg_catalog.pg_constraint c JOIN pg_catalog.pg_class p ON p.oid = confrelid,
         unnest(conkey, confkey, conpfeqop) k (own, other, op), pg_catalog.pg_attribute a, pg_catalog.pg_attribute b
     WHERE (a.attrelid, a.attnum, b.attrelid, b.attnum) = (conrelid, k.own, confrelid, k.other)
@@ -34,6 +34,7 @@ const FOREIGN_KEYS: &str = "
 /// The upserts that refer to a key which the table lacks, and how many of the others would supply it.
 #[derive(Default)]
 struct MissingParent {
+    key_text: String,
     children: Vec<usize>,
     supplier_count: usize,
 }
@@ -47,18 +48,20 @@ impl Target {
     ) -> Result<Vec<(&'a Change, Refusal)>> {
         let upserts = Vec::from_iter(changes.iter().copied().filter(|it| it.value.is_some()));
         let columns = client.query(FOREIGN_KEYS, &[&self.relation.oid.to_string()]).await?;
-        // By the name of the foreign key and the parent's key; and for each upsert, the parents that it supplies.
+        // By the name of the foreign key and the parent's id; and for each upsert, the parents that it supplies.
         let (mut missing, mut supplied) = (HashMap::<_, MissingParent>::new(), vec![Vec::new(); upserts.len()]);
         let keys = columns.chunk_by(|one, next| one.text(0) == next.text(0));
         for columns in keys.filter(|columns| columns.iter().all(|it| it.is_true(7))) {
             let (name, rows) = (columns[0].text(0), self.references(client, columns, &upserts).await?);
             for (index, row) in rows.iter().enumerate() {
-                if let Some(key) = row.get(0) {
-                    missing.entry((name, key.to_owned())).or_default().children.push(index);
+                if let Some(key_text) = row.get(0) {
+                    let parent = missing.entry((name, row.get(1).unwrap_or(key_text).to_owned())).or_default();
+                    key_text.clone_into(&mut parent.key_text);
+                    parent.children.push(index);
                 }
             }
             for (index, row) in rows.iter().enumerate() {
-                if let Some(key) = row.get(1).map(|it| (name, it.to_owned()))
+                if let Some(key) = row.get(2).map(|it| (name, it.to_owned()))
                     && let Some(parent) = missing.get_mut(&key)
                 {
                     parent.supplier_count += 1;
@@ -69,8 +72,9 @@ impl Target {
         let mut absent = Vec::from_iter(missing.iter().filter(|it| it.1.supplier_count == 0).map(|it| it.0.clone()));
         let mut violated = vec![None; upserts.len()];
         while let Some(key) = absent.pop() {
-            for child in missing.remove(&key).unwrap_or_default().children {
-                violated[child].get_or_insert_with(|| key.clone());
+            let MissingParent { key_text, children, .. } = missing.remove(&key).unwrap_or_default();
+            for child in children {
+                violated[child].get_or_insert_with(|| (key.0, key_text.clone()));
                 for key in std::mem::take(&mut supplied[child]) {
                     if let Some(parent) = missing.get_mut(&key) {
                         parent.supplier_count -= 1;
@@ -94,8 +98,9 @@ impl Target {
         Ok(orphans)
     }
 
-    /// For each upsert: the key that it refers to, if that is missing, and its own if the table refers to itself. Empty if
-    /// the sink does not write the columns, or the query fails.
+    /// For each upsert: the key that it refers to, if that is missing. If the table refers to itself, also the hashes of that
+    /// key and of its own, since equal values can differ as text; a collision only hides an orphan. Empty if the sink does
+    /// not write the columns, or the query fails.
     async fn references(&self, client: &mut Client, columns: &[Row], upserts: &[&Change]) -> Result<Vec<Row>> {
         let bindings = |field| -> Option<Vec<&Binding>> {
             let binding =
@@ -110,12 +115,17 @@ impl Target {
         let equal = |(row, own): (&Row, &&Binding)| {
             format!("p.{} OPERATOR({}) {}", row.text(5), row.text(6), own.sql_stored_value())
         };
+        let hash = |key: &[&Binding]| match referenced.is_empty() {
+            true => "NULL".to_owned(),
+            false => format!("pg_catalog.hash_record_extended({}, 0)::text", row(key)),
+        };
         let sql = format!(
             "SELECT CASE WHEN {own} IS NOT NULL AND (SELECT true FROM {} p WHERE {} LIMIT 1) IS NULL THEN {own}::text END, \
-             {} FROM {}",
+             {}, {} FROM {}",
             columns[0].text(1),
             Vec::from_iter(columns.iter().zip(&own).map(equal)).join(" AND "),
-            if referenced.is_empty() { "NULL".to_owned() } else { row(&referenced) + "::text" },
+            hash(&own),
+            hash(&referenced),
             batch(&used),
             own = row(&own),
         );

@@ -83,7 +83,7 @@ struct Progress {
     reached: Checkpoint,
     /// As of the last commit. Its positions are empty if nothing is applied beyond the checkpoint.
     lead: Lead,
-    /// Of the row that stores a lead. The checkpoint stands still meanwhile, so only this reveals a lost commit.
+    /// Of the row that stores a lead.
     lead_version: Option<String>,
     /// What the sink had reached at its last retry of the waiting changes.
     retried: Vec<Position>,
@@ -354,10 +354,11 @@ impl Writer<'_> {
         if let Some(replay) = replay {
             advance_to(&mut replay.committed, &progress.reached.positions);
         }
+        self.offsets.check_lead(client, progress.lead_version.as_deref()).await?;
         if has_lead || progress.lead_version.is_some() {
             // A successor starts the replay over, and must know what the table had before it.
             let lead = if is_replaying { applied.changes() } else { &progress.lead };
-            let version = self.offsets.set_lead(client, progress.lead_version.as_deref(), lead).await?;
+            let version = self.offsets.set_lead(client, lead).await?;
             progress.lead_version = has_lead.then_some(version);
         }
         if std::mem::take(is_changed) || was_replaying {

@@ -41,15 +41,16 @@ impl Writer<'_> {
         let is_resync = stored.as_ref().is_some_and(|stored| stored.resync_id != self.table.resync_id);
         let is_replaced = stored.as_ref().is_some_and(|stored| stored.target_oid != self.target.relation.oid);
         let (mut needs_replay, mut is_lost) = ((is_resync || is_replaced) && self.target.has_key(), false);
-        let mut positions = match &stored {
+        let (mut positions, is_continued) = match &stored {
             Some(stored) => match self.seek(input, stored, &lead, is_resync && !needs_replay).await {
                 Err(Error::Fatal(_)) if needs_replay => {
                     is_lost = true;
-                    input.positions().into_iter().filter(|it| has_reached(&written, it.partition, it.offset)).collect()
+                    let is_written = |it: &Position| has_reached(&written, it.partition, it.offset);
+                    (input.positions().into_iter().filter(is_written).collect(), false)
                 }
-                positions => positions?,
+                result => result?,
             },
-            None => self.seek_without_checkpoint(input).await?,
+            None => (self.seek_without_checkpoint(input).await?, false),
         };
         let is_rewrite = is_resync && needs_replay && self.settings.deletes_all.unwrap_or(is_lost);
         if is_lost && !is_rewrite {
@@ -62,7 +63,6 @@ impl Writer<'_> {
             None => false,
         };
         needs_replay |= is_truncated || unfinished_replay.is_some();
-        let is_continued = !is_lost && stored.as_ref().is_some_and(|it| it.positions == positions);
         foreign_rows.applied.start(&positions, is_continued.then_some(&lead));
         let drops_lead = !lead.positions.is_empty() && (needs_replay || !is_continued);
         if needs_replay {
@@ -107,7 +107,7 @@ impl Writer<'_> {
             self.offsets.replace(client, stored.as_ref(), &progress.stored).await?;
             self.offsets.set_files(client, files).await?;
             if drops_lead {
-                self.offsets.set_lead(client, None, &progress.lead).await?;
+                self.offsets.set_lead(client, &progress.lead).await?;
             }
             if is_rewrite {
                 self.delete_all().await?;
@@ -136,7 +136,7 @@ impl Writer<'_> {
         let client = self.session.client().await?;
         client.simple_query(BEGIN).await?;
         self.offsets.replace(client, None, &checkpoint).await?;
-        self.offsets.set_lead(client, None, &Lead::default()).await?;
+        self.offsets.set_lead(client, &Lead::default()).await?;
         client.simple_query("COMMIT").await?;
         Ok(Some(checkpoint))
     }
@@ -167,13 +167,14 @@ impl Writer<'_> {
         Ok(has_key && change == FileChange::Truncation)
     }
 
+    /// Returns where the input is, and whether it continues the records that the checkpoint and the lead refer to.
     async fn seek(
         &self,
         input: &mut dyn SinkInput,
         stored: &Checkpoint,
         lead: &Lead,
         is_resync: bool,
-    ) -> Result<Vec<Position>> {
+    ) -> Result<(Vec<Position>, bool)> {
         if ![self.target.relation.oid, UNKNOWN_TABLE].contains(&stored.target_oid) {
             self.warn(match self.target.has_key() {
                 true => "the table in PostgreSQL has been replaced, so the sink writes all its rows again",
@@ -197,16 +198,16 @@ impl Writer<'_> {
             is_of_other_restore || is_of_copy || !input.are_in_history(&Vec::from_iter(ahead.copied())).await?;
         let is_known = if is_unknown { Ok(false) } else { input.seek(&stored.positions).await };
         match is_known {
-            Ok(true) => Ok(stored.positions.clone()),
+            Ok(true) => Ok((stored.positions.clone(), true)),
             Ok(false) if is_resync => {
                 self.warn("the sink appends from the restore point, so rows may repeat in PostgreSQL");
-                Ok(input.positions())
+                Ok((input.positions(), false))
             }
             Ok(false) if is_of_copy => Err(self.needs_resync(OTHER_CLUSTER)),
             Ok(false) => Err(self.needs_resync("PostgreSQL is ahead of the sink's topic, as after a restore")),
             Err(Error::Fatal(_)) if is_resync => {
                 self.warn("PostgreSQL lacks rows that the topic no longer has; the sink appends those that it has");
-                self.skip_deleted(input, &stored.positions).await
+                Ok((self.skip_deleted(input, &stored.positions).await?, false))
             }
             Err(error) => Err(error),
         }

@@ -50,8 +50,10 @@ impl Writer<'_> {
         if !has_room && self.target.has_key() {
             let changes = Vec::from_iter(self.waiting.iter().map(|it| &it.0));
             let superseded = keep_alive(self.session.client().await?, input.superseded(&changes)).await?;
-            // A few would not repay the next search, and the others may wait for just those.
-            if 2 * changes.iter().filter(|it| superseded.contains(&id(it))).count() >= changes.len() {
+            // A small share would not repay the next search, and the others may wait for just those.
+            let freed_bytes: usize =
+                self.waiting.iter().filter(|it| superseded.contains(&id(&it.0))).map(memory_bytes).sum();
+            if 2 * freed_bytes >= self.waiting.iter().map(memory_bytes).sum() {
                 self.waiting.retain(|it| !superseded.contains(&id(&it.0)));
                 has_room = self.has_room(input);
             }
