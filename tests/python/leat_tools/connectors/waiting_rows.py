@@ -173,24 +173,34 @@ def test_a_sink_without_a_key_reads_on_to_a_parent_and_repeats_no_row(rig: Rig) 
 
 
 def test_a_sink_without_a_key_repeats_no_row_that_its_predecessor_commits_late(rig: Rig) -> None:
+    commit_late(rig, "NULL")
+    rig.db.wait_rows("TABLE o ORDER BY 1", [(0, None), (1, 9), (9, None), (None, 0)])
+
+
+def test_a_sink_without_a_key_rejects_no_row_that_its_predecessor_commits_late(rig: Rig) -> None:
+    commit_late(rig, "5")
+    rig.db.wait_rows("TABLE o ORDER BY 1", [(0, None), (1, 9), (5, 0), (9, None)])
+    assert rig.leat.consume("o-rejected") == []
+
+
+def commit_late(rig: Rig, late_id: str) -> None:
     db, leat = rig.db, Source(rig).leat
     db.execute("CREATE TABLE o (id int UNIQUE, parent int REFERENCES o (id))")
     leat.sql(sink("o", "o", ", 'partitions'='1'") + "INSERT INTO o VALUES (0, NULL)")
     db.wait_rows("SELECT count(*) FROM o", [(1,)])
-    leat.sql("INSERT INTO o VALUES (1, 9), (NULL, 0)")
+    leat.sql(f"INSERT INTO o VALUES (1, 9), ({late_id}, 0)")
     db.wait_rows("SELECT count(*) FROM o", [(2,)])
     leat.sql("PAUSE o")
     leat.wait_state("o", "paused")
     # Undoes the sink's last transaction, and repeats it up to its commit.
     lead = "leat_offsets WHERE jsonb_typeof(files -> 0 -> 1) = 'number' AND files -> 1 IS NULL"
-    db.execute(f"CREATE TABLE saved AS SELECT * FROM {lead}; DELETE FROM {lead}; DELETE FROM o WHERE id IS NULL")
+    db.execute(f"CREATE TABLE saved AS SELECT * FROM {lead}; DELETE FROM {lead}; DELETE FROM o WHERE parent = 0")
     assert db.execute("SELECT count(*), (SELECT count(*) FROM leat_offsets) > 0 FROM saved") == [(1, True)]
     with db.connect() as session, session.transaction():
-        session.execute("UPDATE leat_offsets SET connector = connector; INSERT INTO leat_offsets TABLE saved; INSERT INTO o VALUES (NULL, 0)")
+        session.execute(f"UPDATE leat_offsets SET connector = connector; INSERT INTO leat_offsets TABLE saved; INSERT INTO o VALUES ({late_id}, 0)".encode())
         leat.sql("RESUME o")
         db.wait_rows("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'", [(1,)])
     leat.sql("INSERT INTO o VALUES (9, NULL)")
-    db.wait_rows("TABLE o ORDER BY 1", [(0, None), (1, 9), (9, None), (None, 0)])
 
 
 def test_a_duplicate_holds_up_no_ring_of_rows(rig: Rig) -> None:
@@ -203,6 +213,25 @@ def test_a_duplicate_holds_up_no_ring_of_rows(rig: Rig) -> None:
     db.execute("INSERT INTO t SELECT n, n % 300 + 1, n FROM generate_series(1, 300) n UNION ALL SELECT -1, NULL, 0")
     db.wait_rows("SELECT min(id), count(*) FROM o", [(0, 301)])
     assert leat.wait_state("o", "running")["rejected"] == 1
+
+
+def test_a_duplicate_that_refers_to_a_ring_does_not_hold_it_up(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, next int REFERENCES o, u int UNIQUE)")
+    leat.sql(sink("o", "o", ", 'partitions'='1'"))
+    for count, rows in enumerate(["(1, 2, 1), (-1, 1, 1), (2, 1, 2)", "(-2, 3, 3), (3, 4, 3), (4, 3, 4)"], 1):
+        leat.sql(f"PAUSE o; INSERT INTO o VALUES {rows}; RESUME o")
+        db.wait_rows("SELECT min(id), count(*) FROM o", [(1, 2 * count)])
+        leat.wait_state("o", "running")
+    assert len(leat.consume("o-rejected")) == 2
+
+
+def test_an_orphan_holds_up_no_pair_whose_key_has_the_hash_of_its_parent(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    for name, key, parent in ("of_bigint", "bigint", 1 << 32), ("of_numeric", "numeric(10)", -1):
+        db.execute(f"CREATE TABLE {name} (id {key} PRIMARY KEY, partner {key} REFERENCES {name})")
+        leat.sql(sink(name, name, ", 'partitions'='1'") + f"INSERT INTO {name} VALUES (1, 2), (7, {parent}), (2, 1)")
+        db.wait_rows(f"SELECT id::int FROM {name} ORDER BY 1", [(1,), (2,)])
 
 
 def test_an_orphan_holds_up_no_pair_of_rows_whatever_the_type_of_their_keys(rig: Rig) -> None:
@@ -237,6 +266,22 @@ def test_few_large_rows_that_have_since_moved_make_room_beside_many_small_ones(r
     leat.wait_rows("SELECT COUNT(*) FROM o WHERE v = 'a'", [(COUNT,)])
     leat.sql("RESUME o")
     db.wait_rows("SELECT count(*) FROM o", [(COUNT,)])
+
+
+def test_many_small_rows_that_have_since_moved_make_room_beside_few_large_ones(rig: Rig) -> None:
+    source, db, leat = small_broker(rig), rig.db, rig.leat
+    # The memory holds the 30 large rows, and most of the others.
+    source.create("t", "id int PRIMARY KEY, parent int, filler text", f"SELECT n, 0, {WIDE} FROM generate_series(1, 30) n")
+    source.read("t")
+    db.execute("CREATE TABLE o (id int PRIMARY KEY, parent int REFERENCES o, filler text)")
+    leat.sql(sink("o", "o", ", 'partitions'='1', 'sink.buffer-flush.max-rows'='20'") + "PAUSE o; INSERT INTO o SELECT * FROM t")
+    leat.wait_rows("SELECT COUNT(*) FROM o", [(30,)])
+    db.execute("INSERT INTO t SELECT n, -1, repeat('x', 20000) FROM generate_series(101, 250) n")
+    leat.wait_rows("SELECT COUNT(*) FROM o", [(180,)])
+    db.execute("UPDATE t SET parent = NULL, filler = '' WHERE id > 100; INSERT INTO t VALUES (0, NULL, '')")
+    leat.wait_rows("SELECT COUNT(*) FROM o WHERE parent IS NULL", [(151,)])
+    leat.sql("RESUME o")
+    db.wait_rows("SELECT count(*) FROM o", [(181,)])
 
 
 def test_rows_that_may_not_wait_get_the_parents_of_their_own_transaction(rig: Rig) -> None:

@@ -67,6 +67,15 @@ impl Binding {
         self.sql_value() + &self.cast(&self.attribute.modified_base_name)
     }
 
+    /// The stored value, in a form with few hash collisions. The hash of an integer folds its halves, and that of a decimal
+    /// ignores its sign.
+    pub(super) fn sql_hash_input(&self) -> String {
+        match !self.attribute.is_array && self.attribute.base_type.is_some_and(|it| it.category() == 'N') {
+            true => format!("pg_catalog.trim_scale({}::numeric)::text", self.sql_stored_value()),
+            false => self.sql_stored_value(),
+        }
+    }
+
     fn cast(&self, base: &str) -> String {
         format!("::{base}{}", if self.attribute.is_array { "[]" } else { "" })
     }

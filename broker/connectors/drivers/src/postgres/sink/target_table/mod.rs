@@ -263,14 +263,38 @@ impl Target {
         Ok(unapplied.changes())
     }
 
-    /// If the changes would succeed together: they, and the `conflicts` whose values they release. It changes nothing.
+    /// If the changes would succeed together: they, less any duplicates of each other, and the `conflicts` whose values they
+    /// release. It changes nothing.
     pub(super) async fn accepted_together<'a>(
         &self,
         client: &mut Client,
         mut changes: Vec<&'a Change>,
         conflicts: &[&'a Change],
     ) -> Result<Option<HashSet<(i32, i64)>>> {
-        let (mut parts, mut is_accepted, mut deadline, own_count) = (vec![conflicts], false, None, changes.len());
+        if !conflicts.is_empty()
+            && let (accepted, true) = self.add_without_conflicts(client, changes.clone(), conflicts).await?
+        {
+            return Ok(Some(accepted.into_iter().map(id).collect()));
+        }
+        // Either of two duplicates can be the one that the others refer to.
+        for _ in 0..2 {
+            match self.add_without_conflicts(client, Vec::new(), &changes).await? {
+                (accepted, true) if !accepted.is_empty() => return Ok(Some(accepted.into_iter().map(id).collect())),
+                (refused, _) if refused.len() == changes.len() => break,
+                _ => changes.reverse(),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adds each candidate that conflicts with no earlier change, and returns whether the result would succeed.
+    async fn add_without_conflicts<'a>(
+        &self,
+        client: &mut Client,
+        mut changes: Vec<&'a Change>,
+        candidates: &[&'a Change],
+    ) -> Result<(Vec<&'a Change>, bool)> {
+        let (mut parts, mut is_accepted, mut deadline) = (vec![candidates], false, None);
         while let Some(part) = parts.pop().filter(|_| deadline.is_none_or(|it| Instant::now() < it)) {
             let all = [&changes[..], part].concat();
             // Unique values are checked before references.
@@ -283,11 +307,7 @@ impl Target {
             }
             deadline.get_or_insert(Instant::now() + TRIAL_TIME_MAX);
         }
-        if !is_accepted && own_count > 0 && !conflicts.is_empty() {
-            changes.truncate(own_count);
-            is_accepted = !matches!(self.try_together(client, &changes).await?, Outcome::Refused(_));
-        }
-        Ok(is_accepted.then(|| changes.into_iter().map(id).collect()))
+        Ok((changes, is_accepted))
     }
 
     async fn try_together(&self, client: &mut Client, changes: &[&Change]) -> Result<Outcome> {

@@ -117,7 +117,7 @@ impl Target {
         };
         let hash = |key: &[&Binding]| match referenced.is_empty() {
             true => "NULL".to_owned(),
-            false => format!("pg_catalog.hash_record_extended({}, 0)::text", row(key)),
+            false => format!("pg_catalog.hash_record_extended(ROW({}), 0)::text", list(key, |it| it.sql_hash_input())),
         };
         let sql = format!(
             "SELECT CASE WHEN {own} IS NOT NULL AND (SELECT true FROM {} p WHERE {} LIMIT 1) IS NULL THEN {own}::text END, \

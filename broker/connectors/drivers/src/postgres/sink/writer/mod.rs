@@ -319,8 +319,13 @@ impl Writer<'_> {
                 self.warn(&format!("a row was rejected whose key {column} is null; use COALESCE to keep such rows"));
             }
         }
+        if rejections.is_empty() {
+            return Ok(());
+        }
+        // They may be duplicates of what a predecessor has just committed.
+        self.offsets.check_lead(self.session.client().await?, progress.lead_version.as_deref()).await?;
         // Before the commit, after which these changes are never read again.
-        if rejections.is_empty() { Ok(()) } else { input.reject(&rejections).await }
+        input.reject(&rejections).await
     }
 
     async fn commit(&mut self, input: &mut dyn SinkInput, progress: &mut Progress) -> Result<()> {

@@ -51,9 +51,10 @@ impl Writer<'_> {
             let changes = Vec::from_iter(self.waiting.iter().map(|it| &it.0));
             let superseded = keep_alive(self.session.client().await?, input.superseded(&changes)).await?;
             // A small share would not repay the next search, and the others may wait for just those.
-            let freed_bytes: usize =
-                self.waiting.iter().filter(|it| superseded.contains(&id(&it.0))).map(memory_bytes).sum();
-            if 2 * freed_bytes >= self.waiting.iter().map(memory_bytes).sum() {
+            let freed =
+                Vec::from_iter(self.waiting.iter().filter(|it| superseded.contains(&id(&it.0))).map(memory_bytes));
+            let bytes: usize = self.waiting.iter().map(memory_bytes).sum();
+            if 2 * freed.len() >= self.waiting.len() || 2 * freed.iter().sum::<usize>() >= bytes {
                 self.waiting.retain(|it| !superseded.contains(&id(&it.0)));
                 has_room = self.has_room(input);
             }
@@ -105,9 +106,8 @@ impl Writer<'_> {
             rows = if 2 * refused_count > rows { SLICE_ROWS_MIN } else { BATCH_ROWS_MAX.min(2 * rows) };
         }
         self.waiting.splice(..0, untried);
-        let is_split =
-            self.waiting.len() > SLICE_ROWS_MIN || !(self.waiting.is_empty() || progress.deferred.is_empty());
-        if is_split && Instant::now() >= progress.next_trial_at {
+        let are_several = !self.waiting.is_empty() && self.waiting.len() + progress.deferred.len() > 1;
+        if are_several && Instant::now() >= progress.next_trial_at {
             self.retry_together(input, progress).await?;
         }
         self.waiting.extend(orphans);
