@@ -141,7 +141,8 @@ fn commits_are_synced_even_if_topics_are_not() {
     let mut member = Member::of(&Target::of(&broker), "synced");
     assert_eq!(create_topic(&mut member.connection, "read", 1, &[]).error_code, ErrorCode::NONE);
     let syncs_before = syncs().unwrap();
-    for offset in 0..50 {
+    // The journal counts a sync after its acknowledgement, so only a further commit ensures that it has counted 50.
+    for offset in 0..=50 {
         assert_eq!(member.commit("read", offset), ErrorCode::NONE);
     }
     assert!(syncs().unwrap() >= syncs_before + 50.0, "one for each commit at least");

@@ -141,12 +141,31 @@ async fn record_count(bootstrap: &str, topic: &str) -> usize {
     ends.values().sum::<i64>() as usize
 }
 
-/// Waits until a view has counted all entries, and checks that each of its records has the balance 0.
-async fn assert_always_balanced(bootstrap: &str, view: &str, entries: i32) {
+/// The values of a view's records, once it has counted all entries.
+async fn read_until_counted(bootstrap: &str, view: &str, entries: i32) -> Vec<Json> {
     let value = |record: &leat_client::ConsumerRecord| serde_json::from_slice::<Json>(record.value.as_ref()?).ok();
     let records = read(bootstrap, view, |all| all.iter().filter_map(value).any(|it| it["entries"] == entries)).await;
-    let sums = Vec::from_iter(records.iter().filter_map(value).filter(|it| !it["balance"].is_null()));
+    records.iter().filter_map(value).collect()
+}
+
+/// Waits until a view has counted all entries, and checks that each of its records has the balance 0.
+async fn assert_always_balanced(bootstrap: &str, view: &str, entries: i32) {
+    let mut sums = read_until_counted(bootstrap, view, entries).await;
+    sums.retain(|it| !it["balance"].is_null());
     assert!(sums.len() >= 5 && sums.iter().all(|it| it["balance"] == 0), "{view}: {sums:?}");
+}
+
+/// Checks more than 15 cuts. While a view is slower than its input, each cut is larger than the one before, so the view
+/// catches up after every few.
+async fn assert_balanced_under_load(bootstrap: &str, view: &str) {
+    let (mut entries, mut cuts) = (0, 0);
+    while cuts <= 15 {
+        let load = Load::start(bootstrap).await;
+        read(bootstrap, view, |all| all.iter().filter(|it| it.value.is_some()).count() >= cuts + 2).await;
+        entries += 2 * load.stop().await;
+        cuts = read_until_counted(bootstrap, view, entries).await.len();
+    }
+    assert_always_balanced(bootstrap, view, entries).await;
 }
 
 /// The sum of a query's first column; `None` if the query fails or has a notice.
@@ -370,9 +389,7 @@ async fn two_declarations_of_a_topic_have_common_cuts_and_a_filter_between_gets_
         }
         assert_eq!(notices.iter().any(|it| it.contains("Pipeline large passes on no cuts")), is_noted, "{notices:?}");
     }
-    let load = Load::start(&fixture.broker.bootstrap()).await;
-    read(&fixture.broker.bootstrap(), "declared", |all| all.len() > 15).await;
-    assert_always_balanced(&fixture.broker.bootstrap(), "declared", 2 * load.stop().await).await;
+    assert_balanced_under_load(&fixture.broker.bootstrap(), "declared").await;
     fixture.stop();
 }
 
@@ -450,9 +467,7 @@ async fn a_table_with_a_lookup_join_passes_its_cuts_on() {
         ) t LEFT JOIN rates r ON t.account = r.id GROUP BY t.account;
         SET 'dialect' = 'standard';";
     fixture.execute(&format!("{script}{}", sums_view(1))).await;
-    let load = Load::start(&fixture.broker.bootstrap()).await;
-    read(&fixture.broker.bootstrap(), "sums", |all| all.len() > 15).await;
-    assert_always_balanced(&fixture.broker.bootstrap(), "sums", 2 * load.stop().await).await;
+    assert_balanced_under_load(&fixture.broker.bootstrap(), "sums").await;
     fixture.stop();
 }
 
