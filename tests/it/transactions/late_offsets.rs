@@ -3,6 +3,7 @@
 
 use leat_protocol::ErrorCode;
 
+use super::assert_not_in_transaction;
 use super::offsets::fetch_stable_offset;
 use crate::harness::{EXPIRY_MS, Member, Partition, TransactionalProducer, target, unique, wait_until};
 
@@ -59,20 +60,20 @@ fn offsets_of_a_group_not_added_to_the_transaction_are_rejected() {
     let mut fixture = GroupFixture::new("unasked");
     let mut txn_producer = TransactionalProducer::new(target(), "unasked");
     for (version, expected_error) in ERROR_BY_VERSION {
-        assert_eq!(
-            fixture.commit_without_adding(&txn_producer, version),
+        assert_not_in_transaction(
+            Some(fixture.commit_without_adding(&txn_producer, version)),
             expected_error,
-            "version {version}: nothing is open"
+            &format!("version {version}: nothing is open"),
         );
         fixture.assert_stable_offset(5);
     }
     let mut partition = Partition::new("unasked");
     txn_producer.send(&mut partition, &["x"]);
     for (version, expected_error) in ERROR_BY_VERSION {
-        assert_eq!(
-            fixture.commit_without_adding(&txn_producer, version),
+        assert_not_in_transaction(
+            Some(fixture.commit_without_adding(&txn_producer, version)),
             expected_error,
-            "version {version}: only a partition is in it"
+            &format!("version {version}: only a partition is in it"),
         );
         fixture.assert_stable_offset(5);
     }
@@ -90,10 +91,10 @@ fn offsets_after_end_txn_are_rejected() {
             fixture.commit(&mut txn_producer);
             assert_eq!(txn_producer.end_txn(committed), ErrorCode::NONE);
             wait_until("the end", || txn_producer.describe().transaction_state == state);
-            assert_eq!(
-                fixture.commit_without_adding(&txn_producer, version),
+            assert_not_in_transaction(
+                Some(fixture.commit_without_adding(&txn_producer, version)),
                 expected_error,
-                "version {version}, committed: {committed}"
+                &format!("version {version}, committed: {committed}"),
             );
             fixture.assert_stable_offset(offset);
         }

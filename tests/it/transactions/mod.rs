@@ -18,7 +18,17 @@ use leat_protocol::ErrorCode;
 use leat_protocol::messages::fetch::PartitionData;
 use leat_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 
-use crate::harness::{Partition, TIMEOUT_MS, fetched_batches, records_of, wait_until};
+use crate::harness::{Partition, TIMEOUT_MS, fetched_batches, is_leat, records_of, wait_until};
+
+/// Checks the error of a write outside a transaction. Apache Kafka verifies concurrent writes together, and gives them all
+/// the error for the version of the first.
+#[track_caller]
+fn assert_not_in_transaction(error: Option<ErrorCode>, expected: ErrorCode, context: &str) {
+    let is_of_any_version = matches!(error, Some(ErrorCode::INVALID_TXN_STATE | ErrorCode::TRANSACTION_ABORTABLE));
+    if is_leat() || !is_of_any_version {
+        assert_eq!(error, Some(expected), "{context}");
+    }
+}
 
 /// Fetches with `read_committed`.
 fn fetch_committed(partition: &mut Partition, offset: i64) -> PartitionData {

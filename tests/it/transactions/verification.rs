@@ -3,7 +3,7 @@
 
 use leat_protocol::ErrorCode;
 
-use super::{last_stable_offset, read_committed_values, wait_for_last_stable_offset};
+use super::{assert_not_in_transaction, last_stable_offset, read_committed_values, wait_for_last_stable_offset};
 use crate::harness::{Partition, TransactionalProducer, batch, skip_unless_leat, target, wait_until};
 
 /// The expected error by Produce version. Older versions have no specific code for this case.
@@ -15,24 +15,24 @@ fn transactional_records_without_an_open_transaction_are_rejected() {
     for (version, expected_error) in ERROR_BY_VERSION {
         let (mut partition, mut added_partition) = (Partition::new("unasked"), Partition::new("added"));
         let mut producer = TransactionalProducer::new(target(), "unasked");
-        assert_eq!(
-            producer.write_with_version(&mut partition, version, &["x"]),
-            Err(expected_error),
-            "nothing is open"
+        assert_not_in_transaction(
+            producer.write_with_version(&mut partition, version, &["x"]).err(),
+            expected_error,
+            "nothing is open",
         );
         producer.send(&mut added_partition, &["x"]);
-        assert_eq!(
-            producer.write_with_version(&mut partition, version, &["x"]),
-            Err(expected_error),
-            "another partition is in it"
+        assert_not_in_transaction(
+            producer.write_with_version(&mut partition, version, &["x"]).err(),
+            expected_error,
+            "another partition is in it",
         );
         assert_eq!(producer.write_with_version(&mut added_partition, version, &["y"]), Ok(1), "this one is");
         assert_eq!(producer.end_txn(true), ErrorCode::NONE);
         wait_until("the end", || producer.describe().transaction_state == "CompleteCommit");
-        assert_eq!(
-            producer.write_with_version(&mut added_partition, version, &["late"]),
-            Err(expected_error),
-            "it is over"
+        assert_not_in_transaction(
+            producer.write_with_version(&mut added_partition, version, &["late"]).err(),
+            expected_error,
+            "it is over",
         );
 
         partition.append(batch(&["plain"]));
@@ -58,7 +58,11 @@ fn newest_produce_versions_add_the_partition_implicitly() {
 fn a_batch_does_not_overtake_a_first_batch_that_failed_verification() {
     let mut partition = Partition::new("overtaken");
     let mut producer = TransactionalProducer::new(target(), "overtaken");
-    assert_eq!(producer.write(&mut partition, &["first"]), Err(ErrorCode::INVALID_TXN_STATE));
+    assert_not_in_transaction(
+        producer.write(&mut partition, &["first"]).err(),
+        ErrorCode::INVALID_TXN_STATE,
+        "not added",
+    );
     assert_eq!(producer.add_partition(&partition.topic), ErrorCode::NONE);
     assert_eq!(producer.write(&mut partition, &["second"]), Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));
     producer.sequences.clear();
