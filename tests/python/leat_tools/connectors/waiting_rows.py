@@ -234,6 +234,20 @@ def test_an_orphan_holds_up_no_pair_whose_key_has_the_hash_of_its_parent(rig: Ri
         db.wait_rows(f"SELECT id::int FROM {name} ORDER BY 1", [(1,), (2,)])
 
 
+def test_an_orphan_that_no_query_can_predict_holds_up_no_pair(rig: Rig) -> None:
+    db, leat = rig.db, Source(rig).leat
+    db.execute("""
+        CREATE TABLE stamped (id text PRIMARY KEY, partner text REFERENCES stamped);
+        CREATE FUNCTION unchanged() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+        CREATE TRIGGER unchanged BEFORE INSERT OR UPDATE ON stamped FOR EACH ROW EXECUTE FUNCTION unchanged();
+        CREATE EXTENSION ltree; CREATE TABLE paths (id ltree PRIMARY KEY, partner ltree REFERENCES paths)""")
+    for name in "stamped", "paths":
+        leat.sql(sink(name, name, ", 'partitions'='1'") + f"INSERT INTO {name} VALUES ('a', 'b'), ('c', 'late'), ('b', 'a')")
+        db.wait_rows(f"SELECT id::text FROM {name} ORDER BY 1", [("a",), ("b",)])
+        db.execute(f"INSERT INTO {name} VALUES ('late')")
+        db.wait_rows(f"SELECT count(*) FROM {name}", [(4,)])
+
+
 def test_an_orphan_holds_up_no_pair_of_rows_whatever_the_type_of_their_keys(rig: Rig) -> None:
     source, db, leat = Source(rig), rig.db, rig.leat
     source.create("t", "id text PRIMARY KEY, partner text", "VALUES ('1', '2')")

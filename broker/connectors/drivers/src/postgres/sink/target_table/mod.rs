@@ -263,7 +263,7 @@ impl Target {
         Ok(unapplied.changes())
     }
 
-    /// If the changes would succeed together: they, less any duplicates of each other, and the `conflicts` whose values they
+    /// If the changes would succeed together: they, less orphans and duplicates, and the `conflicts` whose values they
     /// release. It changes nothing.
     pub(super) async fn accepted_together<'a>(
         &self,
@@ -276,6 +276,22 @@ impl Target {
         {
             return Ok(Some(accepted.into_iter().map(id).collect()));
         }
+        let accepted = self.accepted_without_duplicates(client, changes.clone()).await?;
+        if accepted.is_some() || !self.refers_to_itself {
+            return Ok(accepted);
+        }
+        // A wrong guess does no harm, since PostgreSQL checks the rest.
+        let orphans = self.predict_orphans(client, &changes, orphans::Prediction::Likely).await?;
+        let orphans: HashSet<_> = orphans.iter().map(|it| id(it.0)).collect();
+        changes.retain(|it| !orphans.contains(&id(it)));
+        if orphans.is_empty() { Ok(None) } else { self.accepted_without_duplicates(client, changes).await }
+    }
+
+    async fn accepted_without_duplicates(
+        &self,
+        client: &mut Client,
+        mut changes: Vec<&Change>,
+    ) -> Result<Option<HashSet<(i32, i64)>>> {
         // Either of two duplicates can be the one that the others refer to.
         for _ in 0..2 {
             match self.add_without_conflicts(client, Vec::new(), &changes).await? {

@@ -10,25 +10,26 @@ use crate::postgres::sink::binding::Binding;
 
 const QUERY_ROWS_MAX: usize = 10_000;
 
-/// The columns of those foreign keys whose checks a query can predict. A `BEFORE` trigger (type 2) of inserts (4) or
-/// updates (16) may change a reference, or add its parent. An old row need not satisfy a key that is `NOT VALID`.
+/// The columns of the foreign keys. The last field says whether a query can predict their checks. A `BEFORE` trigger
+/// (type 2) of inserts (4) or updates (16) may change a reference, or add its parent. An old row need not satisfy a key
+/// that is `NOT VALID`.
 ///
-/// The last field says whether the query can compare the columns as PostgreSQL does: their types must be alike, and within one
+/// The field before it says whether the query can compare the columns as PostgreSQL does: their types must be alike, and within one
 /// table, equal values must have the same hash whatever the collation.
 const FOREIGN_KEYS: &str = "
     SELECT conname, confrelid::regclass, confrelid = conrelid, k.own, k.other, quote_ident(b.attname), k.op::regoper,
         (a.atttypid = b.atttypid AND confrelid <> conrelid)
         OR ARRAY[a.atttypid, b.atttypid] <@ '{pg_catalog.int2,pg_catalog.int4,pg_catalog.int8}'::regtype[]::oid[]
         OR ((a.atttypid = b.atttypid OR ARRAY[a.atttypid, b.atttypid] <@ '{pg_catalog.text,pg_catalog.varchar}'::regtype[]::oid[])
-            AND NOT EXISTS (SELECT FROM pg_catalog.pg_collation WHERE oid = b.attcollation AND NOT collisdeterministic))
+            AND NOT EXISTS (SELECT FROM pg_catalog.pg_collation WHERE oid = b.attcollation AND NOT collisdeterministic)),
+        convalidated AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgtype & 2 <> 0 AND tgtype & 20 <> 0
+            AND (tgrelid = $1 OR tgrelid IN (SELECT relid FROM pg_catalog.pg_partition_tree($1))))
     FROM pg_catalog.pg_constraint c JOIN pg_catalog.pg_class p ON p.oid = confrelid,
         unnest(conkey, confkey, conpfeqop) k (own, other, op), pg_catalog.pg_attribute a, pg_catalog.pg_attribute b
     WHERE (a.attrelid, a.attnum, b.attrelid, b.attnum) = (conrelid, k.own, confrelid, k.other)
-        AND conrelid = $1 AND contype = 'f' AND conparentid = 0 AND convalidated
+        AND conrelid = $1 AND contype = 'f' AND conparentid = 0
         AND to_jsonb(c) ->> 'conperiod' IS DISTINCT FROM 'true' AND NOT relrowsecurity
         AND pg_catalog.has_table_privilege(p.oid, 'SELECT') AND pg_catalog.has_schema_privilege(relnamespace, 'USAGE')
-        AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgtype & 2 <> 0 AND tgtype & 20 <> 0
-            AND (tgrelid = $1 OR tgrelid IN (SELECT relid FROM pg_catalog.pg_partition_tree($1))))
     ORDER BY conname";
 
 /// The upserts that refer to a key which the table lacks, and how many of the others would supply it.
@@ -39,6 +40,13 @@ struct MissingParent {
     supplier_count: usize,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Prediction {
+    Certain,
+    /// Also uses the foreign keys whose checks a query cannot predict, and compares keys as text.
+    Likely,
+}
+
 impl Target {
     /// Some or all of the upserts that would fail even together with the other changes, in order. It changes nothing.
     pub(in super::super) async fn orphans<'a>(
@@ -46,13 +54,24 @@ impl Target {
         client: &mut Client,
         changes: &[&'a Change],
     ) -> Result<Vec<(&'a Change, Refusal)>> {
+        self.predict_orphans(client, changes, Prediction::Certain).await
+    }
+
+    pub(super) async fn predict_orphans<'a>(
+        &self,
+        client: &mut Client,
+        changes: &[&'a Change],
+        prediction: Prediction,
+    ) -> Result<Vec<(&'a Change, Refusal)>> {
         let upserts = Vec::from_iter(changes.iter().copied().filter(|it| it.value.is_some()));
         let columns = client.query(FOREIGN_KEYS, &[&self.relation.oid.to_string()]).await?;
         // By the name of the foreign key and the parent's id; and for each upsert, the parents that it supplies.
         let (mut missing, mut supplied) = (HashMap::<_, MissingParent>::new(), vec![Vec::new(); upserts.len()]);
         let keys = columns.chunk_by(|one, next| one.text(0) == next.text(0));
-        for columns in keys.filter(|columns| columns.iter().all(|it| it.is_true(7))) {
-            let (name, rows) = (columns[0].text(0), self.references(client, columns, &upserts).await?);
+        for columns in keys.filter(|columns| {
+            prediction == Prediction::Likely || columns.iter().all(|it| it.is_true(7) && it.is_true(8))
+        }) {
+            let (name, rows) = (columns[0].text(0), self.references(client, columns, &upserts, prediction).await?);
             for (index, row) in rows.iter().enumerate() {
                 if let Some(key_text) = row.get(0) {
                     let parent = missing.entry((name, row.get(1).unwrap_or(key_text).to_owned())).or_default();
@@ -101,7 +120,13 @@ impl Target {
     /// For each upsert: the key that it refers to, if that is missing. If the table refers to itself, also the hashes of that
     /// key and of its own, since equal values can differ as text; a collision only hides an orphan. Empty if the sink does
     /// not write the columns, or the query fails.
-    async fn references(&self, client: &mut Client, columns: &[Row], upserts: &[&Change]) -> Result<Vec<Row>> {
+    async fn references(
+        &self,
+        client: &mut Client,
+        columns: &[Row],
+        upserts: &[&Change],
+        prediction: Prediction,
+    ) -> Result<Vec<Row>> {
         let bindings = |field| -> Option<Vec<&Binding>> {
             let binding =
                 |row: &Row| self.bindings.iter().find(|it| it.attribute.number.to_string() == row.text(field));
@@ -117,6 +142,7 @@ impl Target {
         };
         let hash = |key: &[&Binding]| match referenced.is_empty() {
             true => "NULL".to_owned(),
+            false if prediction == Prediction::Likely => row(key) + "::text",
             false => format!("pg_catalog.hash_record_extended(ROW({}), 0)::text", list(key, |it| it.sql_hash_input())),
         };
         let sql = format!(
