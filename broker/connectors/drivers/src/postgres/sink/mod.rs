@@ -129,8 +129,8 @@ async fn warn_of_rows(cx: Context<'_>, client: &mut Client, table: &Table, relat
     if client.query(&format!("SELECT true FROM {name} LIMIT 1"), &[]).await.is_ok_and(|rows| !rows.is_empty()) {
         let effect = if table.primary_key.is_empty() { "appends all records of its input" } else { "keeps other keys" };
         let message = format!(
-            "{name} has rows, and the sink {effect}. If an earlier sink wrote them, set \
-             'sink.resync.delete-all'='true', and run RESUME {} RESYNC",
+            "{name} has rows, and the sink {effect}. If an earlier sink wrote all of them, set \
+             'sink.resync.delete-all'='true', and run RESUME {} RESYNC, which deletes every row first",
             table.name
         );
         cx.reporter.warn(table.id, &message);
