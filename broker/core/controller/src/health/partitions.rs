@@ -31,12 +31,13 @@ enum State {
     Offline,
 }
 
-/// A partition that has lacked something in every check for a while. A time is moved back by
-/// [`GRACE_MS`] if the cause is known.
+/// A partition that has lacked something in every check for a while.
 #[derive(Clone, Copy, Debug)]
 struct Shortage {
+    /// It is moved back by [`GRACE_MS`] if the cause is known.
     since: i64,
-    /// Since when it has lacked a leader, or the replicas that a write needs.
+    /// Since when it has lacked a leader, or the replicas that a write needs. This is never moved
+    /// back: a broker that starts reaches the others before it learns what they lead.
     unavailable_since: Option<i64>,
     state: State,
 }
@@ -135,9 +136,9 @@ impl PartitionTracker {
         let previous = self.shortages.get(&id);
         let previous_since = previous.filter(|it| it.state != State::InMaintenance).map(|it| it.since);
         let since = self.start(now, previous_since, unexpected().any(has_failed));
-        let unavailable_since = (!has_leader || in_sync < required)
-            .then(|| self.start(now, previous.and_then(|it| it.unavailable_since), usable < required));
-        let is_unavailable = unavailable_since.is_some_and(|since| now - since >= GRACE_MS);
+        let unavailable_since =
+            (!has_leader || in_sync < required).then(|| previous.and_then(|it| it.unavailable_since).unwrap_or(now));
+        let is_unavailable = unavailable_since.is_some_and(|since| usable < required || now - since >= GRACE_MS);
         let state = match is_unavailable {
             true if !has_leader || usable < majority(replicas.len()) => State::Offline,
             true => State::UnderMinInSyncReplicas,

@@ -36,6 +36,20 @@ fn an_election_is_no_problem_until_it_lasts() {
 }
 
 #[test]
+fn a_broker_that_has_yet_to_learn_the_leaders_suggests_no_forced_recovery() {
+    let mut fixture = Fixture::new(3);
+    fixture.create("t", &[1, 2, 3]);
+    fixture.tracker = Default::default();
+    [2, 3].into_iter().for_each(|node| fixture.kill(node));
+    *fixture.partition("t") = led(&[]);
+    assert!(fixture.kinds_after(0).contains(&OfflinePartitions), "it has reached no other broker");
+    [2, 3].into_iter().for_each(|node| fixture.start(node));
+    assert_eq!(fixture.kinds_after(1), [UnderReplicatedPartitions]);
+    assert_eq!(fixture.commands(), [""; 0]);
+    assert_eq!(fixture.kinds_after(GRACE_MS), [OfflinePartitions], "no election takes that long");
+}
+
+#[test]
 fn failures_are_reported_at_once_and_name_only_permitted_topics() {
     let mut fixture = Fixture::new(3);
     fixture.create("secret", &[1, 2, 3]);
