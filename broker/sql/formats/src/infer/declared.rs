@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use leat_values::decimal::{DIGITS_MAX, Decimal};
 use leat_values::expr::time::parse_time_micros;
-use leat_values::logical::{LogicalType, widen_float};
+use leat_values::logical::{LogicalType, is_float};
 use leat_values::value::{Type, Value};
 use serde_json::value::RawValue;
 
@@ -141,9 +141,7 @@ fn holds(scalar: &LogicalType, text: &str) -> bool {
             // An integer of another file must keep its digits.
             !text.parse::<i128>().is_ok_and(|int| double as i128 != int && double.to_string() != text)
         }),
-        LogicalType::Float => text
-            .parse::<f64>()
-            .is_ok_and(|it| it.is_nan() || f64::from(it as f32) == it || widen_float(it as f32) == it),
+        LogicalType::Float => text.parse().is_ok_and(is_float),
         LogicalType::Decimal(precision, scale) => Decimal::parse_as(text, *precision, *scale).is_some_and(|it| it.1),
         LogicalType::Uuid => scalar.conform(&Value::string(text)).is_ok(),
         LogicalType::Bytes => BASE64.decode(text).is_ok(),

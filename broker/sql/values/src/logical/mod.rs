@@ -224,6 +224,16 @@ pub fn widen_float(float: f32) -> f64 {
     shortest.filter(|&double| double as f32 == float).unwrap_or(f64::from(float))
 }
 
+/// Whether a float has this value, exactly or in a shortest decimal form. A float can have two: for
+/// 2207537.25, [`widen_float`] rounds to the even digit, and the standard library rounds up.
+pub fn is_float(double: f64) -> bool {
+    let float = double as f32;
+    float.is_nan()
+        || f64::from(float) == double
+        || widen_float(float) == double
+        || format!("{float:e}").parse() == Ok(double)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
