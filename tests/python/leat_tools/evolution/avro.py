@@ -5,6 +5,7 @@ import base64
 import json
 from copy import deepcopy
 from dataclasses import dataclass
+from decimal import Decimal
 from io import BytesIO
 from random import Random
 from typing import Any
@@ -123,6 +124,9 @@ def as_json(node: Node, value: Any) -> Any:
     if isinstance(value, UnknownBranch):
         return {value.node.name: as_json(value.node, value.value)}
     branch, value = select(node, value)
+    if isinstance(value, Decimal):
+        # The text has trailing zeros.
+        return value + Decimal(0).scaleb(-branch.attributes["scale"])
     value = base64.b64encode(value).decode() if isinstance(value, bytes) else convert(branch, value, as_json)
     return {branch.name: value} if branch.kind == "record" and sum(it.kind == "record" for it in node.branches) > 1 else value
 

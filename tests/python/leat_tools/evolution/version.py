@@ -26,11 +26,14 @@ class Version(Protocol):
         """The columns that are inferred from this schema, for a payload of an earlier or later one."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class JsonText:
-    """A string that holds this value as JSON."""
+    """A string that holds this value as JSON. As keys, the texts 0.00 and 0.0000 differ."""
 
     value: Any
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, JsonText) and repr(self.value) == repr(other.value)
 
 
 def matches(expected: Any, actual: Any) -> bool:
