@@ -110,7 +110,7 @@ fn a_group_stops_before_a_position_and_resumes_there() {
 fn an_unsupported_start_position_for_a_group_is_rejected() {
     let name = topic("refused", 1);
     let error = client(&["consume", &name, "--group", "g", "--from", "5"]).failed(2);
-    assert!(error.contains("leat group reset"), "{error}");
+    assert!(error.contains("--from can only be earliest or latest") && error.contains("leat group reset"), "{error}");
 }
 
 #[test]

@@ -560,8 +560,9 @@ broker_keys! {
          a rolling migration of a plaintext cluster to TLS, then turn it off.",
         "Encrypted connections never fall back to plaintext.";
     leat_cluster: Vec<Address> = "leat.cluster", Kind::List, None, Some(""), Start,
-        "The initial brokers of the cluster, including this one, as the HOST:PORT of each one's \
-         `leat.peer.listen`. The list must be the same on all of them.",
+        "The brokers through which this one finds its cluster, as the HOST:PORT of each one's `leat.peer.listen`. \
+         The initial brokers need the same list of all of them. A later broker needs any running member, and the \
+         list can change afterwards.",
         "A broker without a list forms a single-broker cluster.";
     metadata_log_segment_ms: i64 = "metadata.log.segment.ms", long(i64::MIN), Ms, Some("604800000"), Start,
         "Age at which a segment of the metadata log is rolled, if it has not reached 16 MiB. Below 1, only the size counts.",

@@ -47,7 +47,7 @@ pub(crate) struct BrokerConfigSources {
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) peer_listen: Option<String>,
 
-    /// The peer addresses of the cluster's initial brokers, including this one (leat.cluster)
+    /// The peer addresses of all initial brokers, or of a running cluster to join (leat.cluster)
     #[arg(long, value_name = "HOST:PORT,...")]
     pub(crate) cluster: Option<String>,
 

@@ -5,7 +5,6 @@
 
 use crate::records::consume::Printer;
 
-use super::start_position;
 use crate::partitions;
 use crate::position::Position;
 use crate::session::{Connection, WithConsumer};
@@ -48,11 +47,10 @@ fn auto_offset_reset(from: Position) -> Result<&'static str> {
     match from {
         Position::Earliest => Ok("earliest"),
         Position::Latest => Ok("latest"),
-        other => Err(Error::Usage(format!(
-            "--from {:?} cannot be used with --group, which resumes at the committed offsets: change those \
-             with `leat group reset`; --from may be earliest or latest, for partitions without a committed \
-             offset",
-            start_position(other)
-        ))),
+        _ => Err(Error::Usage(
+            "with --group, --from can only be earliest or latest, and applies to partitions without a committed \
+             offset; to replay from another position, change the offsets with `leat group reset`"
+                .to_owned(),
+        )),
     }
 }
