@@ -18,6 +18,9 @@ use crate::{PartitionId, PartitionObservation};
 
 pub(super) const GRACE_MS: i64 = 15_000;
 
+/// For this long after its first check, a broker may not have heard from others that are running.
+pub(super) const CONNECT_MS: i64 = 3_000;
+
 /// A restart explains the replicas that fall out of sync within this time.
 const RESTART_EFFECT_MS: i64 = 5_000;
 
@@ -44,8 +47,8 @@ struct Shortage {
 
 #[derive(Debug, Default)]
 pub(super) struct PartitionTracker {
-    /// In the first check, every shortage may be old.
-    has_checked: bool,
+    /// `None` during the first check, in which every shortage may be old.
+    first_checked_at: Option<i64>,
     shortages: BTreeMap<PartitionId, Shortage>,
     metadata_leaderless_since: Option<i64>,
     /// Of each live broker: its incarnation, and when that replaced another.
@@ -74,7 +77,8 @@ impl PartitionTracker {
             }
         }
         let metadata = self.check_metadata(evidence);
-        (self.shortages, self.has_checked) = (shortages, true);
+        self.shortages = shortages;
+        self.first_checked_at.get_or_insert(cluster.observed.now_ms);
         Findings {
             offline_partitions: offline.count,
             under_replicated_partitions: under_min.count + under_replicated.count + in_maintenance,
@@ -99,7 +103,7 @@ impl PartitionTracker {
 
     /// The start of a shortage that was known since `previous`, if at all.
     fn start(&self, now: i64, previous: Option<i64>, is_explained: bool) -> i64 {
-        let start = if is_explained || !self.has_checked { now - GRACE_MS } else { now };
+        let start = if is_explained || self.first_checked_at.is_none() { now - GRACE_MS } else { now };
         previous.map_or(start, |previous| previous.min(start))
     }
 
@@ -128,8 +132,9 @@ impl PartitionTracker {
         };
         let missing = || replicas.iter().filter(is_missing);
         let unexpected = || missing().filter(|it| cluster.image.broker_mode(it.node_id) != BrokerMode::Maintenance);
-        let (usable, required) =
-            (replicas.iter().filter(is_usable).count(), write_quorum(replicas.len(), min_insync_replicas));
+        let is_connecting = self.first_checked_at.is_none_or(|at| (at..at + CONNECT_MS).contains(&now));
+        let usable = replicas.iter().filter(|it| is_usable(it) || (is_connecting && !is_alive(it.node_id))).count();
+        let required = write_quorum(replicas.len(), min_insync_replicas);
         let in_sync = replicas.len() - missing().count();
         let has_leader = observed.leader.is_some() && partition.has_majority(is_alive);
 
@@ -138,9 +143,10 @@ impl PartitionTracker {
         let since = self.start(now, previous_since, unexpected().any(has_failed));
         let unavailable_since =
             (!has_leader || in_sync < required).then(|| previous.and_then(|it| it.unavailable_since).unwrap_or(now));
-        let is_unavailable = unavailable_since.is_some_and(|since| usable < required || now - since >= GRACE_MS);
+        let has_lasted = unavailable_since.is_some_and(|since| now - since >= GRACE_MS);
+        let is_unavailable = has_lasted || (unavailable_since.is_some() && usable < required);
         let state = match is_unavailable {
-            true if !has_leader || usable < majority(replicas.len()) => State::Offline,
+            true if (has_lasted && !has_leader) || usable < majority(replicas.len()) => State::Offline,
             true => State::UnderMinInSyncReplicas,
             false if unexpected().next().is_none() => State::InMaintenance,
             false if now - since >= GRACE_MS => State::UnderReplicated,
@@ -153,8 +159,8 @@ impl PartitionTracker {
         let (cluster, now) = (evidence.cluster, evidence.cluster.observed.now_ms);
         let has_quorum = has_metadata_quorum(cluster);
         self.metadata_leaderless_since = (!has_quorum || cluster.observed.metadata.leader.is_none())
-            .then(|| self.start(now, self.metadata_leaderless_since, !has_quorum));
-        self.metadata_leaderless_since.filter(|since| now - since >= GRACE_MS)?;
+            .then(|| self.metadata_leaderless_since.unwrap_or(now));
+        self.metadata_leaderless_since.filter(|since| !has_quorum || now - since >= GRACE_MS)?;
         let voters = &metadata_partition(cluster).replicas;
         let reachable = voters.iter().filter(|voter| cluster.observed.brokers.contains_key(&voter.node_id)).count();
         let detail = format!(

@@ -13,6 +13,7 @@ use leat_metadata::record::{
 use leat_metadata::{Image, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
 use leat_protocol::Uuid;
 
+use super::partitions::CONNECT_MS;
 use super::{BrokerCondition, Evidence, Tracker};
 use crate::{BrokerObservation, Cluster, Observations, PartitionObservation, Settings};
 
@@ -45,7 +46,7 @@ impl Fixture {
         let voters: Vec<i32> = (1..=broker_count.min(3)).collect();
         let voter = |&node_id: &i32| MetadataReplica { node_id, replica_id: node_id.unsigned_abs().into() };
         let observed = Observations {
-            now_ms: 1_000_000,
+            now_ms: 1_000_000 - CONNECT_MS,
             initial_voters: voters.iter().map(voter).collect(),
             metadata: led(&voters),
             ..Observations::default()
@@ -55,6 +56,7 @@ impl Fixture {
         (1..=broker_count).for_each(|node| fixture.register(node, None));
         fixture.apply(Kind::FeatureSet(FeatureSet { name: LEAT_FEATURE_NAME.to_owned(), level }));
         fixture.problems();
+        fixture.observed.now_ms += CONNECT_MS;
         fixture
     }
 

@@ -7,7 +7,7 @@ use leat_metadata::record::{BrokerMode, Kind, PartitionsPinned};
 use super::{Fixture, led};
 use crate::Cluster;
 use crate::health::moves::{STALL_MS, moves};
-use crate::health::partitions::GRACE_MS;
+use crate::health::partitions::{CONNECT_MS, GRACE_MS};
 use crate::health::placement::DECOMMISSION_IDLE_MS;
 
 impl Fixture {
@@ -36,17 +36,31 @@ fn an_election_is_no_problem_until_it_lasts() {
 }
 
 #[test]
-fn a_broker_that_has_yet_to_learn_the_leaders_suggests_no_forced_recovery() {
+fn a_broker_that_has_just_started_suggests_no_forced_recovery() {
     let mut fixture = Fixture::new(3);
     fixture.create("t", &[1, 2, 3]);
+    fixture.create("single", &[3]);
     fixture.tracker = Default::default();
     [2, 3].into_iter().for_each(|node| fixture.kill(node));
+    (*fixture.partition("t"), fixture.observed.metadata) = (led(&[]), led(&[]));
+    assert_eq!(fixture.kinds_after(0), [NoMetadataLeader, BrokerDown, BrokerDown, UnderReplicatedPartitions]);
+    fixture.start(2);
+    assert_eq!(fixture.kinds_after(1), [BrokerDown, UnderReplicatedPartitions]);
+    assert_eq!(fixture.kinds_after(CONNECT_MS), [OfflinePartitions, BrokerDown, UnderReplicatedPartitions]);
+    fixture.start(3);
+    assert_eq!(fixture.kinds_after(1), [UnderReplicatedPartitions], "it has yet to learn the leaders");
+    assert_eq!(fixture.kinds_after(GRACE_MS), [NoMetadataLeader, OfflinePartitions]);
+}
+
+#[test]
+fn an_election_among_too_few_replicas_for_a_write_suggests_no_forced_recovery() {
+    let mut fixture = Fixture::new(3);
+    fixture.create("t", &[1, 2, 3]);
+    fixture.settings.min_insync_replicas = 3;
+    fixture.kill(1);
     *fixture.partition("t") = led(&[]);
-    assert!(fixture.kinds_after(0).contains(&OfflinePartitions), "it has reached no other broker");
-    [2, 3].into_iter().for_each(|node| fixture.start(node));
-    assert_eq!(fixture.kinds_after(1), [UnderReplicatedPartitions]);
-    assert_eq!(fixture.commands(), [""; 0]);
-    assert_eq!(fixture.kinds_after(GRACE_MS), [OfflinePartitions], "no election takes that long");
+    assert_eq!(fixture.kinds_after(1), [UnderMinInSyncReplicas, BrokerDown]);
+    assert_eq!(fixture.kinds_after(GRACE_MS), [OfflinePartitions, BrokerDown]);
 }
 
 #[test]
