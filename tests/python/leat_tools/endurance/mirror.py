@@ -4,7 +4,7 @@ import json
 
 from ..cluster import Cluster
 from ..leat import run_leat
-from .brokers import Brokers
+from .brokers import RETENTION_S, Brokers
 from .model import LANES, amount
 from .workload import Workload, retry, send
 
@@ -20,7 +20,9 @@ class Mirrored(Workload):
 
     def create(self) -> None:
         source = self.source.bootstrap
-        run_leat("topic", "create", self.name, "-p", LANES, "-b", source)
+        # The copy gets the source's retention, and not the default of its own cluster.
+        configs = (f"-cretention.ms={2 * RETENTION_S * 1000}", f"-csegment.ms={RETENTION_S * 250}")
+        run_leat("topic", "create", self.name, "-p", LANES, *configs, "-b", source)
         retry(self.brokers.command, "mirror", "create", self.name, "--source", source, "--topics", self.name, applied=("exists",))
 
     def connect(self) -> None:
