@@ -561,8 +561,8 @@ broker_keys! {
         "Encrypted connections never fall back to plaintext.";
     leat_cluster: Vec<Address> = "leat.cluster", Kind::List, None, Some(""), Start,
         "The brokers through which this one finds its cluster, as the HOST:PORT of each one's `leat.peer.listen`. \
-         The initial brokers need the same list of all of them. A later broker needs any running member, and the \
-         list can change afterwards.",
+         The initial brokers need the same list of all of them. A later broker can start with that list. Keep it up \
+         to date when brokers join or leave, because recovery after a loss of data relies on it.",
         "A broker without a list forms a single-broker cluster.";
     metadata_log_segment_ms: i64 = "metadata.log.segment.ms", long(i64::MIN), Ms, Some("604800000"), Start,
         "Age at which a segment of the metadata log is rolled, if it has not reached 16 MiB. Below 1, only the size counts.",
