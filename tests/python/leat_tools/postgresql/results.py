@@ -51,7 +51,11 @@ def parse_time(text: str) -> Fraction:
     if length := re.fullmatch(r"(?:(-?\d+) days? ?)?(?:([-+]?)(\d+):(\d+):([\d.]+))?", text):
         days, hours, minutes, seconds = (Fraction(length[group] or 0) for group in (1, 3, 4, 5))
         return days * 86_400 + (-1 if length[2] == "-" else 1) * (hours * 3600 + minutes * 60 + seconds)
-    return Fraction(f"{datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp():.6f}")
+    # datetime has no year above 9999, but the calendar repeats every 400 years.
+    year, _, rest = text.partition("-")
+    cycles, year_of_cycle = divmod(int(year), 400)
+    time = datetime.fromisoformat(f"{2000 + year_of_cycle}-{rest}").replace(tzinfo=UTC)
+    return Fraction(f"{time.timestamp():.6f}") + (cycles - 5) * 146_097 * 86_400
 
 
 def parse_array(text: str) -> list[str | None]:
