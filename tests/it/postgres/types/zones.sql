@@ -64,3 +64,7 @@ SELECT timestamptz '2024-02-09 12:00' + interval '1 month 24 hours' AS a, array_
 -- T a:1184|b:25; D 2024-03-10 13:00:00-04|2024-01-01 00:00:00-05
 SELECT ARRAY[z] @> ARRAY[l] AS a, ARRAY[z] && ARRAY[l] AS b FROM (VALUES (timestamptz '2024-01-01', timestamp '2024-01-01')) t(z, l);
 -- T a:16|b:16; D t|t
+SELECT nullif(d, z) AS a, nullif(d, l) AS b, nullif(l, z) AS c, nullif(z, l) AS e, nullif(l, d) AS f, nullif(d, d::timestamptz) AS g, nullif(l, z)::text AS h FROM t WHERE id <= 2 ORDER BY id;
+-- T a:1082|b:1082|c:1114|e:1184|f:1114|g:1082|h:25; D 2026-03-08|2026-03-08|NULL|NULL|2026-03-07 23:30:00|NULL|NULL; D 2026-11-01|2026-11-01|2026-11-01 01:30:00|2026-11-01 01:30:00.25-04|2026-11-01 01:30:00|NULL|2026-11-01 01:30:00
+SELECT nullif(timestamp '2026-03-08 02:30', timestamptz '2026-01-01') AS a, nullif(date '2026-03-08', NULL::timestamptz) + 1 AS b, nullif(NULL::date, now()) AS c;
+-- T a:1114|b:1082|c:1082; D 2026-03-08 02:30:00|2026-03-09|NULL

@@ -295,6 +295,11 @@ fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Resu
             _ => compile_expr(argument, resolver)?,
         });
     }
+    if let ("NULLIF", [first, second]) = (name.as_str(), &arguments[..])
+        && let Some(result) = postgresql::nullif_of_times(first, second, resolver, at)?
+    {
+        return Ok(result);
+    }
     if matches!(name.as_str(), "COALESCE" | "NULLIF" | "GREATEST" | "LEAST")
         || matches!(name.strip_prefix("ARRAY_"), Some("APPEND" | "PREPEND" | "CAT" | "POSITION" | "REMOVE" | "REPLACE"))
     {

@@ -175,6 +175,10 @@ pub struct Corrections {
     pub expires_keys: bool,
     /// In the postgresql dialect, a string beside `ROWTIME` can be a time also in the zone UTC.
     pub compares_rowtime_with_text: bool,
+    /// In the postgresql dialect, `NULLIF` of a date and a timestamp has the type of its first argument.
+    pub nullif_keeps_time_types: bool,
+    /// A loop in a row pattern ends if its last required iteration takes no row.
+    pub ends_loops_at_minimum: bool,
 }
 
 impl Corrections {
@@ -267,6 +271,8 @@ impl Corrections {
             has_plain_window_arguments: revision >= 1,
             expires_keys: revision >= 1,
             compares_rowtime_with_text: revision >= 1,
+            nullif_keeps_time_types: revision >= 1,
+            ends_loops_at_minimum: revision >= 1,
             coerces_inferred_columns: revision >= 1 && is_revised && version >= 3,
             records_topic_creator: revision >= 1 && is_revised && version >= 3,
             accepts_flink_hints: revision >= 1,

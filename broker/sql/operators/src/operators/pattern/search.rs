@@ -77,7 +77,8 @@ impl Search {
         if !setup.is_batch && (retention.following > 0 || plan.time.is_none()) {
             return None;
         }
-        let definition = serde_json::to_vec(&(&plan.pattern, &plan.variables, plan.follows_flink)).ok()?;
+        let mut definition = serde_json::to_vec(&(&plan.pattern, &plan.variables, plan.follows_flink)).ok()?;
+        definition.extend(plan.ends_loops_at_minimum.then_some(1));
         let mut references = plan.variables.iter().flat_map(|variable| &variable.references);
         Some(Search {
             plan: plan.clone(),

@@ -42,6 +42,7 @@ fn plan(pattern: Pattern, within_ms: Option<i64>) -> MatchRecognize {
         within_ms,
         shows_timeouts: false,
         follows_flink: false,
+        ends_loops_at_minimum: true,
     }
 }
 
@@ -169,6 +170,23 @@ fn quadratic_work_stops_the_search() {
     let [a, c] = [0, 2].map(Pattern::Variable);
     let plan = plan(Pattern::Sequence(vec![repeat(a, 1, Some(2000), true), c]), None);
     feed(&mut driver(&plan), &Vec::from_iter((0..1000).map(|time| [time, 1])), i64::MAX);
+}
+
+#[test]
+fn only_a_corrected_plan_ends_a_loop_after_an_empty_required_iteration() {
+    let [a, b] = [0, 1].map(Pattern::Variable);
+    let body = Pattern::Alternation(vec![a.clone(), repeat(b, 0, Some(1), false)]);
+    let pattern = Pattern::Sequence(vec![repeat(body, 1, Some(3), true), a]);
+    for (ends_loops_at_minimum, last) in [(true, 4), (false, 3)] {
+        let mut plan =
+            MatchRecognize { ends_loops_at_minimum, rows: RowsPerMatch::One, ..plan(pattern.clone(), Some(10)) };
+        plan.measures[0].reference = Reference::Column(Navigation::default(), 0);
+        let types = [Type::BigInt, Type::Boolean];
+        let mut driver =
+            Driver::new(NodeKind::MatchRecognize(plan.into()), &[(&[Type::BigInt, Type::BigInt], false)], &types);
+        let results = feed(&mut driver, &[[1, 2], [2, 2], [3, 0], [4, 0]], i64::MAX);
+        assert_eq!(results[0][0], Value::Int(last));
+    }
 }
 
 #[test]

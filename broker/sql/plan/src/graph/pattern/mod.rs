@@ -39,6 +39,9 @@ pub struct MatchRecognize {
     pub shows_timeouts: bool,
     /// Matches as Flink does, where that differs from the standard.
     pub follows_flink: bool,
+    /// A loop also ends if its last required iteration takes no row, as in Perl.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ends_loops_at_minimum: bool,
 }
 
 /// A regular expression over rows.

@@ -28,7 +28,7 @@ pub enum Instruction {
         prefers_next: bool,
     },
     Jump(usize),
-    /// These two enclose an optional iteration. One that has taken no row ends its loop, at this target.
+    /// These two enclose an iteration that can be the last. If it has taken no row, its loop ends, at this target.
     Enter,
     Leave(usize),
     Start,
@@ -43,6 +43,7 @@ pub struct Program {
     pub follows_flink: bool,
     /// For each variable, the least number of rows that precede it in a match.
     pub earliest: Vec<u64>,
+    ends_loops_at_minimum: bool,
     size: usize,
 }
 
@@ -54,6 +55,7 @@ impl Program {
         let mut program = Program {
             follows_flink: plan.follows_flink && is_accepted_by_flink(&plan.pattern),
             earliest: vec![u64::MAX; plan.variables.len()],
+            ends_loops_at_minimum: plan.ends_loops_at_minimum,
             ..Program::default()
         };
         program.add(&plan.pattern, 0, false)?;
@@ -84,9 +86,13 @@ impl Program {
                 self.add_choices(&permutations(&Vec::from_iter(parts)), preceding, is_excluded)?;
             }
             Pattern::Repetition { pattern: body, min, max, is_greedy } => {
-                (0..*min).try_for_each(|_| self.add(body, preceding, is_excluded))?;
                 let count = max.map(|max| max.saturating_sub(*min));
+                // In an unbounded loop, iterations after an empty one only repeat its choices.
+                let can_end = self.ends_loops_at_minimum && *min > 0 && matches!(count, Some(1..));
+                (u32::from(can_end)..*min).try_for_each(|_| self.add(body, preceding, is_excluded))?;
+                let exit = if can_end { self.add_iteration(body, preceding, is_excluded)? } else { None };
                 self.add_optional(body, count, *is_greedy || self.follows_flink, preceding, is_excluded)?;
+                self.patch(exit.as_slice());
                 if let Some(variable) = only_variable(body).filter(|_| self.follows_flink && is_greedy_loop(pattern)) {
                     self.instructions.push(Instruction::Unless(variable));
                 }
@@ -132,16 +138,27 @@ impl Program {
         preceding: u64,
         is_excluded: bool,
     ) -> Result<(), PatternError> {
-        let (start, can_be_empty, mut exits) = (self.instructions.len(), lengths(body).0 == 0, Vec::new());
+        let (start, mut exits) = (self.instructions.len(), Vec::new());
         for _ in 0..count.unwrap_or(1) {
             exits.push(self.push(Instruction::Split { target: 0, prefers_next }));
-            self.instructions.extend(can_be_empty.then_some(Instruction::Enter));
-            self.add(body, preceding, is_excluded)?;
-            exits.extend(can_be_empty.then(|| self.push(Instruction::Leave(0))));
+            exits.extend(self.add_iteration(body, preceding, is_excluded)?);
         }
         self.instructions.extend(count.is_none().then_some(Instruction::Jump(start)));
         self.patch(&exits);
         Ok(())
+    }
+
+    /// Appends an iteration that ends its loop if it is empty. Returns the instruction that then exits.
+    fn add_iteration(
+        &mut self,
+        body: &Pattern,
+        preceding: u64,
+        is_excluded: bool,
+    ) -> Result<Option<usize>, PatternError> {
+        let can_be_empty = lengths(body).0 == 0;
+        self.instructions.extend(can_be_empty.then_some(Instruction::Enter));
+        self.add(body, preceding, is_excluded)?;
+        Ok(can_be_empty.then(|| self.push(Instruction::Leave(0))))
     }
 
     fn push(&mut self, instruction: Instruction) -> usize {

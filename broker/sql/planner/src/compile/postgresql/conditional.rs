@@ -2,21 +2,23 @@
 
 use super::cast::{Target, convert};
 use super::operand::{Kind, Operand, Scale, WIDE_SCALE, apply, constant, fixed, typed_call};
+use super::traced::{align_compared, marked_like};
 use crate::compile::coerce::{cast_to, common_type};
 use crate::compile::context::CompileContext;
+use crate::compile::lambda::with_values;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::strict;
 use crate::compile::system::{self, Marker};
-use crate::compile::time::has_micros;
-use crate::compile::typer::Resolver;
+use crate::compile::time::{has_micros, is_instant};
+use crate::compile::typer::{self, ConstantResolver, Resolver};
 use crate::sql::Error;
 use leat_values::SqlState;
 use leat_values::decimal::DIGITS_MAX;
-use leat_values::expr::Expr;
 use leat_values::expr::function::ARGUMENTS_MAX;
 use leat_values::expr::function::postgresql::NUMERIC;
 use leat_values::expr::function::postgresql::operator::{CHAR, GREATEST, LEAST, NULLIF, SORT_KEY};
+use leat_values::expr::{Comparison, Expr};
 use leat_values::postgres::PgType;
 use leat_values::value::{Type, Value};
 use sqlparser::tokenizer::Location;
@@ -226,6 +228,35 @@ fn nullif(values: Vec<Operand>, rules: DialectRules, at: Location, context: &Com
     let types = compared_type("NULLIF", &first, at)?;
     let result = Operand { expr: typed_call(&NULLIF, vec![first.expr, values.remove(0).expr], types), ..first };
     if is_date { cast_to(result.into_typed(), &Type::Date, false, at).map(Operand::from) } else { Ok(result) }
+}
+
+/// Compiles `NULLIF` of a date or a `timestamp` that is converted only for the comparison. Converting
+/// it back would move a local time that the zone skips.
+pub(in crate::compile) fn nullif_of_times(
+    first: &TypedExpr,
+    second: &TypedExpr,
+    resolver: &dyn Resolver,
+    at: Location,
+) -> Result<Option<TypedExpr>, Error> {
+    let (rules, context) = (resolver.rules(), &resolver.context());
+    let is_converted = match &first.data_type {
+        Type::Date => second.data_type.is_timestamp(),
+        own => own.is_timestamp() && !is_instant(first, resolver) && is_instant(second, resolver),
+    };
+    if !(is_converted && rules.has_postgres_times && rules.corrections.nullif_keeps_time_types) {
+        return Ok(None);
+    }
+    let field = |index: usize| Expr::Field(Expr::Column(0).into(), index);
+    let like = |value: &TypedExpr, expr: Expr| {
+        marked_like(TypedExpr::new(expr, value.data_type.clone()), &value.expr, resolver)
+    };
+    let operands =
+        align_compared([like(first, field(0)), like(second, field(1))], &ConstantResolver(rules, context), at)?;
+    let [left, right] = typer::compared(operands, rules, at, context)?.map(Box::new);
+    let chosen =
+        Expr::Case(vec![(Expr::Compare(Comparison::Eq, left, right), Expr::Literal(Value::Null))], field(0).into());
+    let both = Expr::Struct(vec![first.expr.clone(), second.expr.clone()]);
+    Ok(Some(like(first, with_values(both, Vec::new(), chosen))))
 }
 
 fn compared_type(name: &str, value: &Operand, at: Location) -> Result<Vec<Type>, Error> {

@@ -24,7 +24,7 @@ pub(super) use cast::{cast, parse_target};
 pub(super) use column::{
     aggregate_keeps_type, is_column, note, note_interval, note_stored, note_widened, representative, retyped,
 };
-pub(super) use conditional::{case, compared, listed, narrow_array, sorted};
+pub(super) use conditional::{case, compared, listed, narrow_array, nullif_of_times, sorted};
 pub(super) use name::{alias_name, ambiguous_case, column_name, folded};
 pub(super) use operand::WIDE_SCALE;
 pub(super) use operand::{constant as small_constant, displayed, numeric, wrapped_mut};

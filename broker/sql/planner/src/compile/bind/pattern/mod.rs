@@ -189,6 +189,7 @@ fn initial_plan(
         within_ms: within_ms.transpose()?,
         shows_timeouts: clause.shows_timeouts,
         follows_flink,
+        ends_loops_at_minimum: rules.corrections.ends_loops_at_minimum,
     })
 }
 
