@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Buf;
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, date};
-use leat_values::logical::LogicalType;
+use leat_values::logical::{LogicalType, widen_float};
 
 use super::super::profile::is_finite;
 use super::super::value::{Typed, Value};
@@ -33,7 +33,7 @@ pub(super) fn convert(leaf: &Leaf, stored: Stored<'_>) -> Conversion {
         (Stored::Integer(value), None) => from_integer(leaf, value),
         (Stored::Bytes(bytes), None) => from_bytes(leaf, bytes),
         (Stored::Boolean(boolean), _) => exact(Typed::bare(boolean.to_string())),
-        (Stored::Float(value), _) => float(value),
+        (Stored::Float(value), _) => float(widen_float(value)),
         (Stored::Double(value), _) => float(value),
         (Stored::Int96(value), _) => {
             let &[low, high, julian_day] = value.data() else { return OUT_OF_RANGE };
@@ -50,7 +50,11 @@ pub(super) fn convert(leaf: &Leaf, stored: Stored<'_>) -> Conversion {
 /// Like [`convert`], to the value that release 0.3.0 read, whose type is then guessed.
 pub(super) fn convert_as_released(leaf: &Leaf, stored: Stored<'_>) -> Conversion {
     let is_invalid_text = matches!(stored, Stored::Bytes(bytes) if str::from_utf8(bytes).is_err());
-    let (value, loss) = convert(leaf, stored);
+    let (value, loss) = match (stored, &leaf.logical) {
+        (Stored::Float(value), _) => float(value),
+        (Stored::Bytes(&[low, high]), LogicalType::Float) => float(float16(u16::from_le_bytes([low, high]))),
+        _ => convert(leaf, stored),
+    };
     let Some(text) = value.text().map(|text| Cow::<str>::Owned(text.to_owned())) else { return (Value::Null, loss) };
     let value = match leaf.logical {
         LogicalType::Boolean => Value::Boolean(text == "true"),
@@ -132,7 +136,7 @@ fn from_bytes(leaf: &Leaf, mut bytes: &[u8]) -> Conversion {
             let hex = format!("{:032x}", bytes.get_u128());
             exact(Typed::quoted([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")))
         }
-        (LogicalType::Float, 2) => float(float16(bytes.get_u16_le())),
+        (LogicalType::Float, 2) => float(widen_float(float16(bytes.get_u16_le()))),
         (LogicalType::Interval, 12) => {
             let (months, days, millis) = (bytes.get_u32_le(), bytes.get_u32_le(), bytes.get_u32_le());
             let text = format!("P{months}M{days}DT{}.{:03}S", millis / 1000, millis % 1000);

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use arrow_array::{ArrayRef, RecordBatch, StringArray};
+use arrow_array::{ArrayRef, Float32Array, RecordBatch, StringArray};
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
 
@@ -47,6 +47,19 @@ fn values_stay_in_their_rows_across_batches_and_pages() {
     let file: Vec<u8> = writer.into_inner().unwrap();
     let expected: Vec<_> = names.iter().map(|name| serde_json::json!({ "name": name }).to_string()).collect();
     assert_eq!(try_load("FILE", &file, TableOptions::default()).unwrap().records, expected);
+}
+
+#[test]
+fn a_float_has_the_digits_that_sql_reads_from_other_formats() {
+    let column: ArrayRef = Arc::new(Float32Array::from(vec![2_207_537.0 + 0.25, 19.99, -0.0, 1e-7, f32::MAX]));
+    let batch = RecordBatch::try_from_iter([("x", column)]).unwrap();
+    let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), None).unwrap();
+    writer.write(&batch).unwrap();
+    let file: Vec<u8> = writer.into_inner().unwrap();
+    for (keeps_released_forms, tie) in [(false, "2207537.2"), (true, "2207537.3")] {
+        let loaded = try_load("FILE", &file, TableOptions { keeps_released_forms, ..TableOptions::default() }).unwrap();
+        assert_eq!(loaded.records, [tie, "19.99", "-0.0", "1e-7", "3.4028235e38"].map(|x| format!(r#"{{"x":{x}}}"#)));
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::ops::Range;
 
-use leat_values::logical::LogicalType;
+use leat_values::logical::{LogicalType, widen_float};
 
 use super::super::block::{Kind, Scalar};
 use super::super::value::Typed;
@@ -59,7 +59,9 @@ impl Format {
             (Format::Integer { min, max }, Stored::Integer(value)) if (min..=max).contains(&value) => {
                 FORMATS.then(|| write_decimal(value, 0, into))
             }
-            (Format::Float, Stored::Float(value)) if value.is_finite() => FORMATS.then(|| write_debug(value, into)),
+            (Format::Float, Stored::Float(value)) if value.is_finite() => {
+                FORMATS.then(|| write_double(widen_float(value), into))
+            }
             (Format::Float, Stored::Double(value)) if value.is_finite() => FORMATS.then(|| write_double(value, into)),
             (Format::Decimal { precision, scale }, _) => {
                 let fits = |value: &i64| value.unsigned_abs().checked_ilog10().unwrap_or(0) < u32::from(precision);
@@ -194,15 +196,11 @@ fn write_digits(mut number: u64, mut width: u32, into: &mut Vec<u8>) {
     into.truncate(into.len() - skipped as usize);
 }
 
-fn write_debug(value: impl std::fmt::Debug, into: &mut Vec<u8>) {
-    write!(into, "{value:?}").expect("writing to memory cannot fail");
-}
-
 /// No two decimals of up to 15 digits round to the same double, so one that does is its shortest form.
 fn write_double(value: f64, into: &mut Vec<u8>) {
     let millionths = (value * 1e6 + 0.5_f64.copysign(value)) as i64;
     if !(1e-3..1e9).contains(&value.abs()) || millionths as f64 / 1e6 != value {
-        return write_debug(value, into);
+        return write!(into, "{value:?}").expect("writing to memory cannot fail");
     }
     write_decimal(millionths, 6, into);
     trim_fraction(into);
