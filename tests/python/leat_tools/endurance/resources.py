@@ -28,6 +28,15 @@ def file_sizes(directories: Iterable[Path]) -> list[int]:
     return sizes
 
 
+def count_threads(pid: int) -> int:
+    """Without the sync threads. Their pool has a fixed size, but starts each only when that many syncs first overlap."""
+    count = 0
+    for thread in os.listdir(f"/proc/{pid}/task"):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            count += not Path(f"/proc/{pid}/task/{thread}/comm").read_text().startswith("leat-sync-")
+    return count
+
+
 class Resources(Workload):
     interval_s = 30
 
@@ -42,7 +51,7 @@ class Resources(Workload):
             server = brokers.servers[node]
             sample[f"broker {node} memory MiB"] = server.usage().anonymous_mib
             sample[f"broker {node} descriptors"] = len(os.listdir(f"/proc/{server.pid}/fd"))
-            sample[f"broker {node} threads"] = len(os.listdir(f"/proc/{server.pid}/task"))
+            sample[f"broker {node} threads"] = count_threads(server.pid)
             sample[f"broker {node} metric lines"] = brokers.http("GET", "/metrics", node=node).count("\n")
         for name, directories in (
             ("disk", [server.data_dir for server in brokers.servers.values()]), ("store", [self.bucket]), ("lake", [brokers.lake]),
