@@ -313,13 +313,14 @@ async fn views_with_temporal_filters_and_their_reader_have_the_same_current_time
     let statements = statements.map(str::to_owned).into_iter().chain([difference("with_filter", 2, own_filter)]);
     let steps = statements.map(|it| (Some(it), None)).chain([(None, Some(2)), (None, None)]);
     for (statement, killed) in steps {
-        for view in ["of_views", "with_filter"] {
+        let check = async |view: &str| {
             let written = record_count(&bootstrap, view).await;
             let records = read(&bootstrap, view, |all| all.len() > written + 2).await;
             let sums = records.iter().filter_map(|it| serde_json::from_slice::<Json>(it.value.as_ref()?).ok());
             let wrong = Vec::from_iter(sums.filter(|it| it["balance"] != 0 && !it["balance"].is_null()));
             assert!(wrong.is_empty(), "{view}, before {statement:?}: {wrong:?}");
-        }
+        };
+        tokio::join!(check("of_views"), check("with_filter"));
         if let Some(statement) = statement {
             sql.execute(&statement).await.expect(&statement);
         }
