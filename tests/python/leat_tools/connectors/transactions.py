@@ -194,6 +194,26 @@ def test_many_rejected_rows_do_not_split_a_cut(rig: Rig) -> None:
     assert (first, total) == (0, 120), f"{first} of {total} rows precede the last transaction"
 
 
+def test_a_sink_that_waits_for_the_rest_of_a_transaction_shows_its_lag_smoke(rig: Rig) -> None:
+    db, leat, proxy = rig.db, rig.leat, rig.proxy(rig.db.server.port)
+    db.execute("CREATE TABLE notes (id int PRIMARY KEY, body text); CREATE TABLE copied (LIKE notes INCLUDING ALL); INSERT INTO notes VALUES (0, '')")
+    leat.sql(f"""
+        CREATE CONNECTION bank WITH ({db.options(proxy.port)});
+        CREATE TABLE notes USING CONNECTION bank WITH ('connector'='postgres-cdc', 'table-name'='notes');
+        CREATE TABLE copied WITH ('connector'='jdbc', 'table-name'='copied', {db.options()});
+        INSERT INTO copied SELECT * FROM notes""")
+    db.wait_rows("SELECT count(*) FROM copied", [(1,)])
+    wait_until("the sink has no lag", lambda: leat.connectors()["copied"]["lag"] == 0)
+    proxy.stall(12 << 20)
+    db.execute("INSERT INTO notes SELECT n, repeat('x', 1000) FROM generate_series(1, 16000) n")
+    wait_until("the sink's topic has part of the transaction", lambda: len(leat.consume("copied")) > 100)
+    wait_until("the sink shows its lag", lambda: leat.connectors()["copied"]["lag"] >= 100)
+    assert db.execute("SELECT count(*) FROM copied") == [(1,)]
+    proxy.restore()
+    db.wait_rows("SELECT count(*) FROM copied", [(16001,)])
+    wait_until("the sink has no lag", lambda: leat.connectors()["copied"]["lag"] == 0)
+
+
 def test_a_temporal_join_waits_for_a_paused_source(rig: Rig) -> None:
     db, leat = rig.db, rig.leat
     db.execute("""

@@ -78,11 +78,9 @@ impl<'a> Cuts<'a> {
                 }
             });
         }
-        self.progress.awaits_boundary.set(true);
         self.reinsertions = Reinsertions::default();
         let joined = self.request.join_next().await;
         self.ends = joined.and_then(|it| it.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())));
-        self.progress.awaits_boundary.set(false);
         if self.is_reported.take() {
             self.task.status.blocked(table, None);
         }
@@ -102,6 +100,10 @@ impl<'a> Cuts<'a> {
                 record.offset
             });
         }
+    }
+
+    pub(super) fn overruns(&self) -> &BTreeMap<i32, i64> {
+        &self.overruns
     }
 
     /// See [`Reinsertions::find`].
@@ -126,7 +128,6 @@ impl<'a> Cuts<'a> {
     /// Before a seek.
     pub(super) fn clear(&mut self) {
         self.progress.consumer.resume(&self.progress.consumer.paused());
-        self.progress.awaits_boundary.set(false);
         (self.request, self.ends, self.overruns) = (JoinSet::new(), None, BTreeMap::new());
     }
 }

@@ -175,6 +175,7 @@ impl<'a> Input<'a> {
             self.reservation.set(0);
             let timeout = if self.unread_ends.is_empty() { POLL_TIMEOUT } else { END_CHECK_INTERVAL };
             self.records = progress.consumer.poll(timeout).await.map_err(unavailable)?;
+            self.note_undecoded();
         }
         if let Some(cuts) = self.cuts.as_mut().filter(|_| !self.records.is_empty()) {
             if !cuts.is_started() {
@@ -272,16 +273,27 @@ impl<'a> Input<'a> {
         }
     }
 
+    /// The lag includes the polled records, which can wait for a boundary, memory or a schema, and those beyond the boundary.
+    fn note_undecoded(&self) {
+        let mut offsets = self.cuts.as_ref().map(|it| it.overruns().clone()).unwrap_or_default();
+        for run in self.records.chunk_by(|one, next| one.partition == next.partition) {
+            offsets.entry(run[0].partition).or_insert(run[0].offset);
+        }
+        self.progress.undecoded.replace(offsets);
+    }
+
     async fn check_ends(&mut self) -> Result<()> {
+        self.note_undecoded();
         while let Some((partition, end)) = self.unread_ends.last()
             && self.progress.consumer.position(partition).await.map_err(unavailable)? >= *end
         {
             self.unread_ends.pop();
         }
-        match self.cuts.as_mut().filter(|_| self.unread_ends.is_empty()) {
-            Some(cuts) => cuts.finish().await,
-            None => Ok(()),
+        if let Some(cuts) = self.cuts.as_mut().filter(|_| self.unread_ends.is_empty()) {
+            cuts.finish().await?;
+            self.note_undecoded();
         }
+        Ok(())
     }
 
     /// Before the end is reached, the last change is kept back. Only markers and rejected records may
@@ -333,6 +345,8 @@ impl SinkInput for Input<'_> {
                     format!("it starts at offset {offset} of {partition}, whose earlier records were deleted");
                 self.task.status.warn(self.table.id, &warning);
             }
+            // The consumer keeps its position for a moment.
+            self.progress.undecoded.borrow_mut().insert(partition.partition, offset);
             starts.push((partition, Start::Offset(offset)));
         }
         self.progress.reset(positions).await?;

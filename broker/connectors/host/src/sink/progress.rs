@@ -1,6 +1,7 @@
 //! What a sink has delivered and rejected, and the retention hold that follows from it.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -88,8 +89,8 @@ pub(super) struct Progress<'a> {
     pending: RefCell<Vec<Range<i64>>>,
     /// The rejections that are neither acknowledged nor listed in the state.
     unlisted_count: Cell<u64>,
-    /// Records are polled, but are not among those yet.
-    pub(super) awaits_boundary: Cell<bool>,
+    /// By partition, the first offset that is before the consumer's position and yet to be decoded.
+    pub(super) undecoded: RefCell<BTreeMap<i32, i64>>,
     /// The number of requests to store the state, and how many of them are complete.
     requested: watch::Sender<u64>,
     stored: watch::Sender<u64>,
@@ -110,7 +111,7 @@ impl<'a> Progress<'a> {
             state: RefCell::new(SinkState::decode(state).map_err(unreadable)?),
             records: RefCell::default(),
             unlisted_count: Cell::new(0),
-            awaits_boundary: Cell::new(false),
+            undecoded: RefCell::default(),
             requested: watch::Sender::new(0),
             stored: watch::Sender::new(0),
             hold_lock: Mutex::default(),
@@ -168,9 +169,8 @@ impl<'a> Progress<'a> {
         let unlisted = self.unlisted_count.get().min(count);
         self.unlisted_count.update(|it| it - unlisted);
         self.task.status.add_rows(self.connector.id(), count - unlisted);
-        if pending.iter().all(Range::is_empty) && !self.awaits_boundary.get() {
-            self.report_idle();
-        }
+        drop(pending);
+        self.report_if_idle();
     }
 
     /// Removes the rejections from the state if they are too many. A successor finds them in the rejected topic.
@@ -235,30 +235,38 @@ impl<'a> Progress<'a> {
         self.request_store();
     }
 
-    /// Reports the lag of a sink that has delivered all that it has read.
-    fn report_idle(&self) {
+    /// The first offset of a partition that is before the consumer's position and not acknowledged.
+    fn first_unacknowledged(&self, partition: i32) -> Option<i64> {
+        let pending = self.pending.borrow()[partition as usize].clone().next();
+        pending.or_else(|| self.undecoded.borrow().get(&partition).copied())
+    }
+
+    /// Reports the lag if all that was polled is delivered, and the consumer knows the end offsets. Returns whether it has.
+    fn report_if_idle(&self) -> bool {
+        if (0..self.topic.partition_count).any(|it| self.first_unacknowledged(it).is_some()) {
+            return false;
+        }
         let (status, partitions) = (&self.task.status, self.topic.partitions());
         let offsets = partitions.iter().map(|it| self.consumer.position(it).now_or_never()?.ok());
         status.set_delivered_offsets(self.connector.id(), offsets.map(Option::unwrap_or_default).collect());
-        status.lag_records(partitions.iter().filter_map(|it| self.consumer.lag(it)).sum());
+        let lag: Option<u64> = partitions.iter().map(|it| self.consumer.lag(it)).sum();
+        lag.map(|lag| status.lag_records(lag)).is_some()
     }
 
     pub(super) async fn report_lag(&self) -> Result<()> {
-        if self.awaits_boundary.get() {
-            return Ok(());
-        }
-        if self.pending.borrow().iter().all(Range::is_empty) {
-            self.report_idle();
+        if self.report_if_idle() {
             return Ok(());
         }
         // A consumer whose buffer is full does not learn of new records.
         let mut lag = 0;
         for (partition, end) in self.consumer.end_offsets(&self.topic.partitions()).await.map_err(unavailable)? {
             let position = self.consumer.position(&partition).await.map_err(unavailable)?;
-            let pending = self.pending.borrow()[partition.partition as usize].clone();
-            lag += (end - if pending.is_empty() { position } else { pending.start }).max(0) as u64;
+            lag += (end - self.first_unacknowledged(partition.partition).unwrap_or(position)).max(0) as u64;
         }
-        self.task.status.lag_records(lag);
+        // The sink may have caught up meanwhile.
+        if !self.report_if_idle() {
+            self.task.status.lag_records(lag);
+        }
         Ok(())
     }
 
