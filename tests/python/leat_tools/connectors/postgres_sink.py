@@ -30,6 +30,24 @@ def wait_table(db: Database, name: str) -> None:
     wait_until(f"{name} exists", lambda: db.execute("SELECT to_regclass(%s)", [name])[0][0])
 
 
+def test_rows_are_undelivered_until_their_resync_commits(rig: Rig) -> None:
+    db, leat = rig.postgres({"synchronous_standby_names": "*", "synchronous_commit": "local"}), rig.leat
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, v text)")
+    leat.sql(sink("t", KEYED, db.options()) + "INSERT INTO t VALUES (1, 'a'), (2, 'b')")
+    db.wait_rows("SELECT count(*) FROM t", [(2,)])
+    wait_until("the sink has no lag", lambda: leat.connectors()["t"]["lag"] == 0)
+    db.execute("""
+        DELETE FROM t;
+        CREATE FUNCTION await_standby() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN SET LOCAL synchronous_commit = on; RETURN NEW; END';
+        CREATE TRIGGER await_standby BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION await_standby()""")
+    leat.sql("RESUME t RESYNC")
+    db.wait_rows("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'", [(1,)])
+    wait_until("the sink shows its lag", lambda: leat.connectors()["t"]["lag"] > 0)
+    leat.sql("DROP TABLE t")
+    assert "stay in topic t" in str(leat.notices), leat.notices
+    assert len(leat.consume("t")) == 2
+
+
 def test_smoke_appends_upserts_and_deletes(rig: Rig) -> None:
     db, leat = rig.db, rig.leat
     leat.sql(sink("log", "(id INT, v STRING)", db.options() + AUTO_CREATE) + sink("t", KEYED, db.options() + AUTO_CREATE))

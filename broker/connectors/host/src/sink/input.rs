@@ -338,6 +338,7 @@ impl SinkInput for Input<'_> {
         let Progress { topic, consumer, hold_lock, .. } = self.progress;
         let _guard = hold_lock.lock().await;
         let Some(offsets) = self.start_offsets(positions).await? else { return Ok(false) };
+        self.progress.announce_seek(offsets.iter().map(|(it, offset)| (it.partition, *offset)));
         let (partitions, mut starts) = (topic.partitions(), Vec::new());
         for (partition, offset) in offsets {
             if offset > next_offset(positions, partition.partition) {
@@ -345,8 +346,6 @@ impl SinkInput for Input<'_> {
                     format!("it starts at offset {offset} of {partition}, whose earlier records were deleted");
                 self.task.status.warn(self.table.id, &warning);
             }
-            // The consumer keeps its position for a moment.
-            self.progress.undecoded.borrow_mut().insert(partition.partition, offset);
             starts.push((partition, Start::Offset(offset)));
         }
         self.progress.reset(positions).await?;
@@ -371,6 +370,9 @@ impl SinkInput for Input<'_> {
     }
 
     async fn replay(&mut self, applied: &[Position], waiting: &BTreeSet<(i32, i64)>, retracts: bool) -> Result<()> {
+        let Progress { topic, consumer, .. } = self.progress;
+        let log_starts = consumer.beginning_offsets(&topic.partitions()).await.map_err(unavailable)?;
+        self.progress.announce_seek(log_starts.into_iter().map(|(it, offset)| (it.partition, offset)));
         let retraction = retracts.then(|| OwnRows::of(self.task, &self.progress.topic, &self.decoder));
         let (mut replay, has_level_6) = (Replay::new(self.task, applied, retraction), self.has_level_6());
         self.rejections.update(self.task, &self.progress.rejected_topic).await?;

@@ -261,7 +261,9 @@ impl<'a> Progress<'a> {
         let mut lag = 0;
         for (partition, end) in self.consumer.end_offsets(&self.topic.partitions()).await.map_err(unavailable)? {
             let position = self.consumer.position(&partition).await.map_err(unavailable)?;
-            lag += (end - self.first_unacknowledged(partition.partition).unwrap_or(position)).max(0) as u64;
+            // A record may have been polled that is newer than the end offset.
+            let first = self.first_unacknowledged(partition.partition);
+            lag += first.map_or((end - position).max(0), |first| (end - first).max(1)) as u64;
         }
         // The sink may have caught up meanwhile.
         if !self.report_if_idle() {
@@ -275,6 +277,15 @@ impl<'a> Progress<'a> {
         let connector = self.task.server.image().connector_by_id(self.connector.id()).cloned();
         let offset = |partition| connector.as_ref().map_or(0, |it| held_offset(it, partition));
         (0..self.topic.partition_count).map(offset).collect()
+    }
+
+    /// Counts the records from these offsets on as undelivered, until the consumer has moved there.
+    pub(super) fn announce_seek(&self, offsets: impl IntoIterator<Item = (i32, i64)>) {
+        self.undecoded.replace(BTreeMap::from_iter(offsets));
+        let (state, undecoded) = (self.state.borrow(), self.undecoded.borrow());
+        if undecoded.iter().any(|(partition, offset)| *offset < next_offset(&state.delivered, *partition)) {
+            self.task.status.set_delivered_offsets(self.connector.id(), Vec::new());
+        }
     }
 
     /// Replaces the positions, and moves the hold back to them. The caller has the hold's lock.

@@ -190,11 +190,12 @@ impl Writer<'_> {
             if let Some(changes) = changes {
                 self.write(input, progress, changes).await?;
             }
-            // Safe before the commit: a replay that fails starts over.
-            if progress.is_replaying() && self.waiting.is_empty() && progress.deferred.is_empty() {
+            // Safe before the commit, since a replay that fails starts over. The last changes keep the lag above 0 until then.
+            let replays_more = progress.is_replaying() && !input.has_caught_up();
+            if replays_more && self.waiting.is_empty() && progress.deferred.is_empty() {
                 input.acknowledge_all();
             }
-            let wait = match progress.is_replaying() && !input.has_caught_up() {
+            let wait = match replays_more {
                 false if self.waiting.len() >= waiting_max => Duration::ZERO,
                 false if !input.is_within_cut() => commit_at.saturating_duration_since(Instant::now()),
                 _ => IDLE_CHECK_INTERVAL,
