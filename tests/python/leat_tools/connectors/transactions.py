@@ -194,9 +194,11 @@ def test_many_rejected_rows_do_not_split_a_cut(rig: Rig) -> None:
     assert (first, total) == (0, 120), f"{first} of {total} rows precede the last transaction"
 
 
-def test_a_sink_that_waits_for_the_rest_of_a_transaction_shows_its_lag_smoke(rig: Rig) -> None:
+def test_a_sink_that_waits_for_the_rest_of_a_transaction_shows_its_lag(rig: Rig) -> None:
     db, leat, proxy = rig.db, rig.leat, rig.proxy(rig.db.server.port)
-    db.execute("CREATE TABLE notes (id int PRIMARY KEY, body text); CREATE TABLE copied (LIKE notes INCLUDING ALL); INSERT INTO notes VALUES (0, '')")
+    db.execute("""
+        CREATE TABLE notes (id int PRIMARY KEY, body text); ALTER TABLE notes REPLICA IDENTITY FULL; INSERT INTO notes VALUES (0, '');
+        CREATE TABLE copied (LIKE notes INCLUDING ALL)""")
     leat.sql(f"""
         CREATE CONNECTION bank WITH ({db.options(proxy.port)});
         CREATE TABLE notes USING CONNECTION bank WITH ('connector'='postgres-cdc', 'table-name'='notes');
