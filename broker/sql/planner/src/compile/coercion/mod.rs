@@ -6,10 +6,12 @@
 //!   sources    which columns have a coercion
 //!   outliers   that of a sampled column with a few values of another type
 //!   operands   where an operation applies it
+//!   floats     the rounding of what is compared with a FLOAT
 //!   output     where the columns of a result apply it
 //!   value      the expression that converts
 //! ```
 
+mod floats;
 mod operands;
 mod outliers;
 pub(super) mod output;
@@ -19,6 +21,7 @@ mod value;
 use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::floats::round_floats;
 pub(super) use self::operands::{Usage, align, align_default, implicit, resolve, resolve_expr, signed};
 pub use self::outliers::{LENIENT_OPTION, keeps_original_text, nested_lenient_name};
 pub use self::sources::nanosecond_settings;

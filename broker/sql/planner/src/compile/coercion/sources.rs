@@ -17,10 +17,10 @@ use crate::compile::time::is_temporal;
 use crate::compile::{SCHEMA_SETTING_PREFIX, Session, TypeOrigin};
 use crate::sql::Statement;
 
-/// Whether an expression over the columns can have a coercion.
+/// Whether an expression over the columns can have a coercion, or be rounded as a `FLOAT`.
 pub(in crate::compile) fn is_coercible(source: &Definition) -> bool {
-    let is_unsigned = |it: &LogicalType| *it == LogicalType::UnsignedBigInt;
-    source.columns.iter().any(|it| !it.coercions.is_empty() || it.logical_type.contains(&is_unsigned))
+    let converts = |it: &LogicalType| matches!(it, LogicalType::UnsignedBigInt | LogicalType::Float);
+    source.columns.iter().any(|it| !it.coercions.is_empty() || it.logical_type.contains(&converts))
 }
 
 /// The inferred streams and tables that a statement reads, also through views.

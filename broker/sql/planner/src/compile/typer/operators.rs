@@ -122,8 +122,9 @@ pub(in crate::compile) fn apply_operator(
         (left, right) = (postgresql::narrowed(left, resolver), postgresql::narrowed(right, resolver));
     }
     let is_zoned = time::is_instant(&left, resolver) || time::is_instant(&right, resolver);
+    let has_double = left.data_type == Type::Double || right.data_type == Type::Double;
     if matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq)
-        || (*op == BinaryOperator::Minus && !right.data_type.is_interval())
+        || (*op == BinaryOperator::Minus && !right.data_type.is_interval() && !has_double)
     {
         [left, right] = postgresql::align_compared([left, right], resolver, at)?;
     }

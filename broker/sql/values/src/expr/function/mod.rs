@@ -43,7 +43,8 @@ pub use resolution::Resolution;
 pub use search::{ASCII_CLASSES, LIKE};
 pub use signature::{Parameter, Returns};
 pub use strict::{
-    CANONICAL, CHECK_NOT_NULL, CONFORM, ENCODED_ELEMENTS, ENCODED_FIELD, ENCODED_PAIRS, ORDINAL, TIME_COUNT,
+    CANONICAL, CHECK_NOT_NULL, CONFORM, ENCODED_ELEMENTS, ENCODED_FIELD, ENCODED_PAIRS, ORDINAL, ROUND_TO_FLOAT,
+    TIME_COUNT,
 };
 pub use temporal::is_field as is_time_field;
 
@@ -327,7 +328,14 @@ pub(super) fn storable() -> impl Iterator<Item = &'static Function> {
         .chain(postgresql)
         .chain(time_overloads())
         .chain([&CANONICAL, &ORDINAL, &CONFORM, &CHECK_NOT_NULL, &ENCODED_FIELD, &ENCODED_PAIRS, &TIME_COUNT])
-        .chain([&ksql::COMPLETE_DATE, &ksql::CHECK_ARITHMETIC, &ASCII_CLASSES, &RANDOM, &ENCODED_ELEMENTS])
+        .chain([
+            &ksql::COMPLETE_DATE,
+            &ksql::CHECK_ARITHMETIC,
+            &ASCII_CLASSES,
+            &RANDOM,
+            &ENCODED_ELEMENTS,
+            &ROUND_TO_FLOAT,
+        ])
         .chain([&LIKE, &CUBE, &JSON_ITEMS, &NO_JSON, &CHECK_RESULT, &CHECK_SIZE, &SINGLE_ROW, &DESCENDING])
 }
 

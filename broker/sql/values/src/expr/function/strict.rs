@@ -9,6 +9,7 @@ use super::{
 };
 use crate::SqlState;
 use crate::expr::{EvalError, Pattern, operations};
+use crate::logical::widen_float;
 use crate::value::{Type, Value};
 
 /// Each takes the place of the overloads with the same names and parameters.
@@ -62,6 +63,10 @@ const NULL_IF_INVALID: [&str; 9] = ["SUBSTRING", "CHR", "LPAD", "RPAD", "UNHEX",
 /// Makes equal doubles identical, at any depth, so that they can be compared as bytes.
 pub static CANONICAL: Function = strict(&["CANONICAL"], &[Any], Returns::First, Eval::Plain(|v| Ok(canonical(&v[0]))));
 
+/// The double that stands for the float nearest to a number. A number outside the range of floats stays as it is.
+pub static ROUND_TO_FLOAT: Function =
+    strict(&["ROUND_TO_FLOAT"], &[Parameter::Number], Returns::Double, Eval::Plain(round_to_float));
+
 /// [`operations::ordinal`] of a double.
 pub static ORDINAL: Function = strict(&["ORDINAL"], &[Parameter::Double], Returns::BigInt, Eval::Plain(ordinal));
 
@@ -112,7 +117,7 @@ impl Function {
 
     /// Whether a call cannot fail, and only prepares its argument for a comparison.
     pub fn is_comparison_key(&self) -> bool {
-        *self == ORDINAL || *self == CANONICAL
+        *self == ORDINAL || *self == CANONICAL || *self == ROUND_TO_FLOAT
     }
 
     /// See [`CallContext::Defined`].
@@ -322,6 +327,14 @@ fn canonical(value: &Value) -> Value {
         Value::Map(entries) => Value::Map(entries.iter().map(|(key, value)| (key.clone(), canonical(value))).collect()),
         other => other.clone(),
     }
+}
+
+fn round_to_float(values: Arguments<'_, '_>) -> EvalResult {
+    let round = |double: f64| match double as f32 {
+        float if float.is_finite() && float != 0.0 => widen_float(float),
+        _ => double,
+    };
+    Ok(values[0].as_double().map_or(Value::Null, |double| Value::Double(round(double))))
 }
 
 fn ordinal(values: Arguments<'_, '_>) -> EvalResult {

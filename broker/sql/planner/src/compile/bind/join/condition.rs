@@ -148,8 +148,18 @@ impl Condition {
             let compile = |expr: &ast::Expr| compile_expr(expr, &mut RowResolver(scope));
             let values =
                 coercion::align([compile(first)?, compile(second)?], [&RowResolver(scope), &RowResolver(scope)]);
-            let [a, b] =
-                crate::compile::postgresql::align_compared(values, &RowResolver(scope), location_of(conjunct))?;
+            // A lookup takes a FLOAT key as it is stored.
+            let is_stored_key = |it: &TypedExpr| {
+                it.data_type == Type::Double
+                    && sides_of(&it.expr) == [false, true]
+                    && right_key.contains(&with_right_at(it.expr.clone(), 0))
+            };
+            let [a, b] = match !scope.rules.has_postgres_types && values.iter().any(is_stored_key) {
+                true => values,
+                false => {
+                    crate::compile::postgresql::align_compared(values, &RowResolver(scope), location_of(conjunct))?
+                }
+            };
             let (first, second) = ((&**first, a), (&**second, b));
             for ((left_ast, left), (right_ast, right)) in [(&first, &second), (&second, &first)] {
                 let own_right = TypedExpr::new(with_right_at(right.expr.clone(), 0), right.data_type.clone());
