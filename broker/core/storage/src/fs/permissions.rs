@@ -3,12 +3,15 @@
 //!
 //! Other users never get access. The group gets it only if the operator grants it, for a backup
 //! user or a volume shared by `fsGroup`: new entries inherit the group permissions of their
-//! directory, as in PostgreSQL.
+//! directory, as in PostgreSQL. What root creates also inherits the owner, so that a command under
+//! `sudo` leaves the directory usable for the broker's own user.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
+
+use rustix::fs::{FileType, Mode, OFlags, mkdirat, openat};
 
 const OWNER: u32 = 0o700;
 const GROUP: u32 = 0o070;
@@ -51,7 +54,40 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
 
 /// Creates a directory inside a private one, with its missing parents.
 pub(super) fn create_dir_all(path: &Path) -> io::Result<()> {
+    if rustix::process::geteuid().is_root() {
+        let missing = Vec::from_iter(path.ancestors().take_while(|it| !it.exists()));
+        missing.iter().rev().for_each(|it| create_for_owner(it, FileType::Directory));
+    }
     DirBuilder::new().recursive(true).mode(directory_mode(path)).create(path)
+}
+
+/// As root, creates a missing entry for the user who owns its directory. That user may replace paths meanwhile, so no
+/// existing entry or symbolic link changes its owner. After a failure, the caller creates the entry as usual.
+pub(super) fn create_for_owner(path: &Path, file_type: FileType) {
+    let create = |parent: &Path, name| -> io::Result<()> {
+        let parent = fs::File::open(parent)?;
+        let owner = parent.metadata()?;
+        if owner.uid() == 0 {
+            return Ok(());
+        }
+        let entry = if file_type == FileType::Directory {
+            mkdirat(&parent, name, Mode::from_raw_mode(directory_mode(path)))?;
+            openat(&parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?
+        } else {
+            openat(
+                &parent,
+                name,
+                OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC,
+                Mode::from_raw_mode(file_mode(path)),
+            )?
+        };
+        fchown(entry, Some(owner.uid()), Some(owner.gid()))
+    };
+    if rustix::process::geteuid().is_root()
+        && let Some((parent, name)) = path.parent().zip(path.file_name())
+    {
+        let _ = create(parent, name);
+    }
 }
 
 /// The mode for a new file at `path`.
