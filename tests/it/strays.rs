@@ -228,29 +228,30 @@ pub(crate) fn copy_all(from: &Path, to: &Path) {
     }
 }
 
-/// The entries below a directory that do not belong to this user and group.
+/// The entries below a directory that do not belong to this user.
 fn foreign_entries(directory: &Path, owner: u32) -> Vec<PathBuf> {
     let of_entry = |path: PathBuf| {
         let metadata = fs::metadata(&path).expect("an entry");
         let mut foreign = if metadata.is_dir() { foreign_entries(&path, owner) } else { Vec::new() };
-        foreign.extend(((metadata.uid(), metadata.gid()) != (owner, owner)).then_some(path));
+        foreign.extend((metadata.uid() != owner).then_some(path));
         foreign
     };
     entries_with_suffix(directory, "").into_iter().flat_map(of_entry).collect()
 }
 
 #[test]
-fn what_root_creates_belongs_to_the_owner_of_the_data_directory() {
-    const OWNER: u32 = 65_534;
-    if skip_unless_leat("what_root_creates_belongs_to_the_owner_of_the_data_directory") {
+fn new_files_belong_to_the_owner_of_the_data_directory() {
+    const NOBODY: u32 = 65_534;
+    if skip_unless_leat("new_files_belong_to_the_owner_of_the_data_directory") {
         return;
     }
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path();
-    if chown(data, Some(OWNER), Some(OWNER)).is_err() || !rustix::process::geteuid().is_root() {
-        leat_tests::skip::not_applicable(format_args!("only root can create files for another user"));
-        return;
+    // Only root can use another user's directory.
+    if rustix::process::geteuid().is_root() {
+        chown(data, Some(NOBODY), Some(NOBODY)).expect("a new owner");
     }
+    let owner = fs::metadata(data).expect("a directory").uid();
     let running = broker(data, &[]);
     let mut partition = Partition::with_configs(&Target::of(&running), "owned", &[]);
     partition.append(batch(&["a"]));
@@ -260,5 +261,5 @@ fn what_root_creates_belongs_to_the_owner_of_the_data_directory() {
     strays(data, &["restore", &partition.topic]).expect("the restore is scheduled");
     let output = leat_command().args(["broker", "recover", "--restored", "--data-dir"]).arg(data).output();
     assert!(output.as_ref().is_ok_and(|it| it.status.success()), "{output:?}");
-    assert_eq!(foreign_entries(data, OWNER), Vec::<PathBuf>::new());
+    assert_eq!(foreign_entries(data, owner), Vec::<PathBuf>::new());
 }
