@@ -32,3 +32,11 @@ pub(in crate::compile) fn round_floats<'a>(values: &mut [TypedExpr], row_of: imp
         *value = TypedExpr::new(small_constant(&rounded).map_or(rounded, Expr::Literal), Type::Double);
     }
 }
+
+/// An operand as it was before [`round_floats`].
+pub(in crate::compile) fn unrounded(expr: Expr) -> Expr {
+    match expr {
+        Expr::Call(function, mut arguments, _) if *function == ROUND_TO_FLOAT => arguments.remove(0),
+        other => other,
+    }
+}

@@ -21,7 +21,7 @@ mod value;
 use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::floats::round_floats;
+pub(super) use self::floats::{round_floats, unrounded};
 pub(super) use self::operands::{Usage, align, align_default, implicit, resolve, resolve_expr, signed};
 pub use self::outliers::{LENIENT_OPTION, keeps_original_text, nested_lenient_name};
 pub use self::sources::nanosecond_settings;

@@ -212,7 +212,7 @@ impl Condition {
         self.equalities.push(Equality {
             exprs: [left, right],
             data_type,
-            operands,
+            operands: operands.map(|(name, it)| (name, TypedExpr::new(coercion::unrounded(it.expr), it.data_type))),
             nulls_match,
             is_correlation: false,
             rules: Some(rules),
@@ -229,7 +229,12 @@ impl Condition {
         context: &CompileContext,
     ) -> Result<(), Error> {
         let moved: Vec<Equality> = self.equalities.drain(..operands.len()).collect();
-        for (Equality { operands: [left, _], nulls_match, .. }, right) in moved.into_iter().zip(operands) {
+        for (equality, right) in moved.into_iter().zip(operands) {
+            let Equality { operands: [mut left, _], exprs: [compared, _], nulls_match, .. } = equality;
+            // A FLOAT stays rounded.
+            if coercion::unrounded(compared.clone()) == left.1.expr {
+                left.1.expr = compared;
+            }
             self.add_equality(
                 [left, (None, TypedExpr::new(right.expr, right.data_type))],
                 nulls_match,
