@@ -246,12 +246,12 @@ fn new_files_belong_to_the_owner_of_the_data_directory() {
         return;
     }
     let directory = tempfile::tempdir().expect("a directory");
-    let data = directory.path();
+    let (home, data) = (directory.path(), &directory.path().join("missing/data"));
     // Only root can use another user's directory.
     if rustix::process::geteuid().is_root() {
-        chown(data, Some(NOBODY), Some(NOBODY)).expect("a new owner");
+        chown(home, Some(NOBODY), Some(NOBODY)).expect("a new owner");
     }
-    let owner = fs::metadata(data).expect("a directory").uid();
+    let owner = fs::metadata(home).expect("a directory").uid();
     let running = broker(data, &[]);
     let mut partition = Partition::with_configs(&Target::of(&running), "owned", &[]);
     partition.append(batch(&["a"]));
@@ -261,5 +261,5 @@ fn new_files_belong_to_the_owner_of_the_data_directory() {
     strays(data, &["restore", &partition.topic]).expect("the restore is scheduled");
     let output = leat_command().args(["broker", "recover", "--restored", "--data-dir"]).arg(data).output();
     assert!(output.as_ref().is_ok_and(|it| it.status.success()), "{output:?}");
-    assert_eq!(foreign_entries(data, owner), Vec::<PathBuf>::new());
+    assert_eq!(foreign_entries(home, owner), Vec::<PathBuf>::new());
 }

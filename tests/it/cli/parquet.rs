@@ -131,3 +131,41 @@ fn a_fractional_unix_time_is_rounded_for_the_record() {
         assert!(records.contains(part), "{records}");
     }
 }
+
+#[test]
+fn a_constant_is_rounded_for_a_float_of_32_bits() {
+    let (broker, directory) = (HttpBroker::start(), tempfile::tempdir().unwrap());
+    let file = directory.path().join("floats.parquet").to_str().unwrap().to_owned();
+    let rows = "SELECT id, CAST(x AS FLOAT) AS f, ARRAY[CAST(x AS FLOAT)] AS fs, x AS d \
+                FROM (VALUES (1, 2207537.25e0), (2, 1073741824e0), (3, 0.1e0)) AS t(id, x)";
+    broker.run(&["sql", "-o", "parquet", "--output-file", &file, rows]).ok();
+    broker.run(&["load", "loaded", &file]).failed(0);
+    let sql = |text: &str| broker.run(&["sql", "-o", "csv", text]).ok();
+    sql("CREATE MATERIALIZED VIEW copied AS SELECT id, f, fs, d FROM loaded;
+         CREATE STREAM framed WITH (kafka_topic='avro', value_format='AVRO') AS SELECT id, f, fs, d FROM loaded;
+         CREATE MATERIALIZED VIEW widened AS SELECT id, CAST(d AS FLOAT) AS f FROM loaded;
+         SELECT COUNT(*) FROM framed");
+    for source in ["loaded", "copied", "framed", "avro"] {
+        assert_eq!(sql(&format!("SELECT f FROM {source} ORDER BY id")), "f\n2207537.2\n1073741800.0\n0.1\n");
+        for (condition, ids) in [
+            ("f = 2207537.25", "1"),
+            ("1073741824 = f OR f = 0.1", "23"),
+            ("f = CAST(2207537.25 AS FLOAT)", "1"),
+            ("f >= 2207537.25 AND f < 1e300 AND f > 1e-300", "12"),
+            ("f IN (1073741824, d)", "23"),
+            ("d IN (2207537.2000001, f)", "3"),
+            ("f BETWEEN 2207537.25 AND d", "12"),
+            ("CASE f WHEN 2207537.25 THEN TRUE END", "1"),
+            ("NULLIF(f, 1073741824) IS NULL", "2"),
+            ("f = ANY (ARRAY[2207537.25, 0.1])", "13"),
+            ("ARRAY_CONTAINS(fs, 2207537.25) OR 1073741824 = ANY (fs)", "12"),
+            ("f - 2207537.25 < 0 AND f > 1", "1"),
+        ] {
+            let found = sql(&format!("SELECT id FROM {source} WHERE {condition} ORDER BY id"));
+            assert_eq!(found.replace('\n', ""), format!("id{ids}"), "{source}: {condition}");
+        }
+    }
+    assert_eq!(sql("SELECT id FROM loaded GROUP BY id HAVING MAX(f) = 1073741824"), "id\n2\n");
+    // A cast keeps all digits.
+    assert_eq!(sql("SELECT id FROM widened WHERE f > 1073741823"), "id\n2\n");
+}

@@ -6,12 +6,14 @@
 //! directory, as in PostgreSQL. What root creates also inherits the owner, so that a command under
 //! `sudo` leaves the directory usable for the broker's own user.
 
+use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
-use rustix::fs::{FileType, Mode, OFlags, mkdirat, openat};
+use rustix::fs::{Mode, OFlags, mkdirat, openat};
 
 const OWNER: u32 = 0o700;
 const GROUP: u32 = 0o070;
@@ -26,9 +28,9 @@ const SETGID: u32 = 0o2000;
 /// a warning, since a volume may belong to another user or have no permissions at all.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     if let Some(parent) = path.parent().filter(|_| !path.is_dir()) {
-        fs::create_dir_all(parent)?;
+        create_directories(parent, OWNER | GROUP | OTHERS)?;
     }
-    DirBuilder::new().recursive(true).mode(OWNER).create(path)?;
+    create_directories(path, OWNER)?;
     let metadata = fs::metadata(path)?;
     let mode = metadata.mode() & 0o7777;
     if mode & OTHERS == 0 {
@@ -54,39 +56,41 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
 
 /// Creates a directory inside a private one, with its missing parents.
 pub(super) fn create_dir_all(path: &Path) -> io::Result<()> {
-    if rustix::process::geteuid().is_root() {
-        let missing = Vec::from_iter(path.ancestors().take_while(|it| !it.exists()));
-        missing.iter().rev().for_each(|it| create_for_owner(it, FileType::Directory));
-    }
-    DirBuilder::new().recursive(true).mode(directory_mode(path)).create(path)
+    create_directories(path, directory_mode(path))
 }
 
-/// As root, creates a missing entry for the user who owns its directory. That user may replace paths meanwhile, so no
-/// existing entry or symbolic link changes its owner. After a failure, the caller creates the entry as usual.
-pub(super) fn create_for_owner(path: &Path, file_type: FileType) {
-    let create = |parent: &Path, name| -> io::Result<()> {
-        let parent = fs::File::open(parent)?;
-        let owner = parent.metadata()?;
-        if owner.uid() == 0 {
-            return Ok(());
+fn create_directories(path: &Path, mode: u32) -> io::Result<()> {
+    if rustix::process::geteuid().is_root() {
+        let missing = Vec::from_iter(path.ancestors().take_while(|it| !it.exists()));
+        for directory in missing.into_iter().rev() {
+            create_for_owner(directory, |parent, name| {
+                mkdirat(parent, name, Mode::from_raw_mode(mode))?;
+                openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
+            });
         }
-        let entry = if file_type == FileType::Directory {
-            mkdirat(&parent, name, Mode::from_raw_mode(directory_mode(path)))?;
-            openat(&parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?
-        } else {
-            openat(
-                &parent,
-                name,
-                OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC,
-                Mode::from_raw_mode(file_mode(path)),
-            )?
-        };
-        fchown(entry, Some(owner.uid()), Some(owner.gid()))
-    };
-    if rustix::process::geteuid().is_root()
-        && let Some((parent, name)) = path.parent().zip(path.file_name())
+    }
+    DirBuilder::new().recursive(true).mode(mode).create(path)
+}
+
+/// Precedes the opening of a file that is created if it is missing.
+pub(super) fn prepare_file(path: &Path) {
+    if rustix::process::geteuid().is_root() {
+        let flags = OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        create_for_owner(path, |parent, name| openat(parent, name, flags, Mode::from_raw_mode(file_mode(path))));
+    }
+}
+
+/// Creates an entry for the user who owns its directory, unless that is root. That user may replace paths meanwhile, so
+/// `create` must follow no symbolic link. After a failure, the caller creates the entry as usual.
+fn create_for_owner(path: &Path, create: impl FnOnce(&fs::File, &OsStr) -> rustix::io::Result<OwnedFd>) {
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return };
+    // The dot also stands for the empty parent of a relative path.
+    if let Ok(parent) = fs::File::open(parent.join("."))
+        && let Ok(owner) = parent.metadata()
+        && owner.uid() != 0
+        && let Ok(entry) = create(&parent, name)
     {
-        let _ = create(parent, name);
+        let _ = fchown(entry, Some(owner.uid()), Some(owner.gid()));
     }
 }
 

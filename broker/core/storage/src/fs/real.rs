@@ -98,7 +98,7 @@ fn run_on_path<R: Send + 'static>(
 
 pub(super) fn open(path: &Path, mode: Mode) -> io::Result<fs::File> {
     if matches!(mode, Mode::Create | Mode::Replace) {
-        permissions::create_for_owner(path, rustix::fs::FileType::RegularFile);
+        permissions::prepare_file(path);
     }
     let mut options = fs::OpenOptions::new();
     options.read(true);

@@ -121,7 +121,7 @@ impl Usage {
             Conversion::Widen => !matches!(self, Usage::Selection | Usage::Equality),
             Conversion::Signed => self == Usage::Integer && rules.has_postgres_types,
             Conversion::Field { to, .. } => self == Usage::Bytes && *to == Type::Bytes,
-            Conversion::Narrow | Conversion::Nested(_) => false,
+            Conversion::Narrow | Conversion::Nested(_) | Conversion::Float => false,
         }
     }
 

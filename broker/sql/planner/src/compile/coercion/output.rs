@@ -117,6 +117,9 @@ pub(in crate::compile) fn inherited(hint: &Hint, data_type: &Type, depth: usize)
         Type::Struct(fields) => {
             fields.iter().enumerate().flat_map(|(index, it)| inherited(&hint.field(index), &it.1, depth + 1)).collect()
         }
+        Type::Double if let Some(it) = hint.coercion().filter(|it| it.conversion == Conversion::Float) => {
+            vec![Some(it.clone())]
+        }
         scalar => {
             let coercion = coercion_of(hint, scalar).map(|(it, _)| match it.conversion {
                 // A cast counts the same unit as in the pipeline's query.

@@ -17,10 +17,10 @@ use crate::compile::time::is_temporal;
 use crate::compile::{SCHEMA_SETTING_PREFIX, Session, TypeOrigin};
 use crate::sql::Statement;
 
-/// Whether an expression over the columns can have a coercion, or be rounded as a `FLOAT`.
+/// Whether an expression over the columns can have a coercion.
 pub(in crate::compile) fn is_coercible(source: &Definition) -> bool {
-    let converts = |it: &LogicalType| matches!(it, LogicalType::UnsignedBigInt | LogicalType::Float);
-    source.columns.iter().any(|it| !it.coercions.is_empty() || it.logical_type.contains(&converts))
+    let is_unsigned = |it: &LogicalType| *it == LogicalType::UnsignedBigInt;
+    source.columns.iter().any(|it| !it.coercions.is_empty() || it.logical_type.contains(&is_unsigned))
 }
 
 /// The inferred streams and tables that a statement reads, also through views.
@@ -80,7 +80,10 @@ fn annotate_source(source: &mut Definition, session: &Session) {
         let (nanos, mut coercions) = (session.get(&nanosecond_setting(source, part)).unwrap_or_default(), Vec::new());
         add_coercions(&column.logical_type, &released, &path, nanos, &mut coercions);
         for (coercion, inherited) in coercions.iter_mut().zip(&column.coercions) {
-            if coercion.is_none() || inherited.as_ref().is_some_and(Coercion::is_lenient) {
+            // Only its pipeline knows whether a FLOAT has 32 bits.
+            if coercion.as_ref().is_none_or(|it| it.conversion == Conversion::Float)
+                || inherited.as_ref().is_some_and(Coercion::is_lenient)
+            {
                 coercion.clone_from(inherited);
             }
         }
@@ -95,7 +98,13 @@ fn released_types(source: &Definition) -> Vec<(usize, LogicalType)> {
     match source.type_origin {
         TypeOrigin::Statement => Vec::new(),
         TypeOrigin::Schema(_) => {
-            ChangedColumn::all(source).into_iter().filter_map(|it| Some((it.index, it.released_type?))).collect()
+            let mut types = Vec::from_iter(source.columns.iter().map(|it| it.logical_type.clone()).enumerate());
+            for (index, released) in
+                ChangedColumn::all(source).into_iter().filter_map(|it| Some((it.index, it.released_type?)))
+            {
+                types[index].1 = released;
+            }
+            types
         }
         TypeOrigin::Header => {
             let types = source.columns.iter().map(|column| {
@@ -117,6 +126,7 @@ fn add_coercions(own: &LogicalType, released: &LogicalType, path: &str, nanos: &
                 add_coercions(own, released, &format!("{path}.{}", shorten(name)), nanos, out);
             }
         }
+        (LogicalType::Float, LogicalType::Float) => out.push(Some(Coercion::preferred(Conversion::Float))),
         _ if own == released => out.push(None),
         _ => out.push(Some(Coercion::preferred(match (own.data_type(), released.data_type()) {
             _ if *own == LogicalType::UnsignedBigInt => Conversion::Signed,

@@ -216,7 +216,7 @@ fn convert_scalar(value: &TypedExpr, coercion: &Coercion, to: &Type) -> Expr {
             };
             if coercion.is_lenient() { encoded(value, to, text) } else { text }
         }
-        Conversion::Widen | Conversion::Nested(_) => own,
+        Conversion::Widen | Conversion::Nested(_) | Conversion::Float => own,
         Conversion::Narrow | Conversion::Signed => cast(own, from, to),
     }
 }

@@ -31,7 +31,10 @@ impl Definition {
                 column.logical_type = lineage.type_of(field);
                 let coercions =
                     crate::compile::coercion::output::inherited(&lineage.expr(&field.expr), &field.data_type, 0);
-                if coercions.iter().any(Option::is_some) {
+                let has_float = column.logical_type.contains(&|it| *it == LogicalType::Float);
+                if coercions.iter().any(Option::is_some)
+                    || (has_float && session.corrections().coerces_inferred_columns)
+                {
                     column.coercions = coercions;
                 }
             }

@@ -226,11 +226,8 @@ pub(in crate::compile) fn align_compared<T: AsMut<[TypedExpr]>>(
     at: Location,
 ) -> Result<T, Error> {
     let all = values.as_mut();
-    if resolver.rules().has_postgres_types {
-        all.iter_mut().filter(|it| it.data_type == Type::Double).for_each(|it| *it = narrowed(it.clone(), resolver));
-    } else {
-        coercion::round_floats(all, |_| resolver);
-    }
+    all.iter_mut().filter(|it| it.data_type == Type::Double).for_each(|it| *it = narrowed(it.clone(), resolver));
+    coercion::round_to_floats(all, resolver);
     let needs_zone = |it: &TypedExpr| match &it.expr {
         Expr::Literal(Value::String(text)) if text.get(..10).and_then(parse_date).is_some() => {
             let rules = resolver.rules();
@@ -255,9 +252,7 @@ pub(in crate::compile) fn align_across(
     rows: [&dyn Resolver; 2],
     at: Location,
 ) -> Result<[TypedExpr; 2], Error> {
-    let mut values = coercion::align(values, rows);
-    coercion::round_floats(&mut values, |index| rows[index]);
-    let [left, right] = values;
+    let [left, right] = coercion::align(values, rows);
     let to = common_dominant([dominant_type(&left, rows[0]), dominant_type(&right, rows[1])]);
     Ok([comparison_key(left, to, rows[0], at)?, comparison_key(right, to, rows[1], at)?])
 }

@@ -63,9 +63,10 @@ const NULL_IF_INVALID: [&str; 9] = ["SUBSTRING", "CHR", "LPAD", "RPAD", "UNHEX",
 /// Makes equal doubles identical, at any depth, so that they can be compared as bytes.
 pub static CANONICAL: Function = strict(&["CANONICAL"], &[Any], Returns::First, Eval::Plain(|v| Ok(canonical(&v[0]))));
 
-/// The double that stands for the float nearest to a number. A number outside the range of floats stays as it is.
+/// The double that stands for the float nearest to a number, or to each of an array. One outside the range of floats
+/// stays as it is.
 pub static ROUND_TO_FLOAT: Function =
-    strict(&["ROUND_TO_FLOAT"], &[Parameter::Number], Returns::Double, Eval::Plain(round_to_float));
+    strict(&["ROUND_TO_FLOAT"], &[Any], Returns::First, Eval::Plain(|v| Ok(round_to_float(&v[0]))));
 
 /// [`operations::ordinal`] of a double.
 pub static ORDINAL: Function = strict(&["ORDINAL"], &[Parameter::Double], Returns::BigInt, Eval::Plain(ordinal));
@@ -329,12 +330,14 @@ fn canonical(value: &Value) -> Value {
     }
 }
 
-fn round_to_float(values: Arguments<'_, '_>) -> EvalResult {
-    let round = |double: f64| match double as f32 {
-        float if float.is_finite() && float != 0.0 => widen_float(float),
-        _ => double,
-    };
-    Ok(values[0].as_double().map_or(Value::Null, |double| Value::Double(round(double))))
+fn round_to_float(value: &Value) -> Value {
+    match (value, value.as_double()) {
+        (Value::Array(items), _) => Value::Array(items.iter().map(round_to_float).collect()),
+        (_, Some(double)) if (double as f32).is_finite() && double as f32 != 0.0 => {
+            Value::Double(widen_float(double as f32))
+        }
+        (_, double) => double.map_or(Value::Null, Value::Double),
+    }
 }
 
 fn ordinal(values: Arguments<'_, '_>) -> EvalResult {

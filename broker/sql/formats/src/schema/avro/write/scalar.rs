@@ -11,7 +11,7 @@ use leat_schema::avro::{Kind, LogicalType, NodeId, Schema};
 use leat_values::decimal::{DIGITS_MAX, Decimal};
 use leat_values::expr::time::DAY_MS;
 use leat_values::expr::{format_value, shorten};
-use leat_values::logical::is_float;
+use leat_values::logical::widen_float;
 use leat_values::value::{Type, Value};
 
 use super::{corrupt, put_branch, wrong_type};
@@ -164,7 +164,7 @@ impl Scalar {
                     return Err(self.does_not_fit(&format_args!("{double:e}")));
                 }
                 double => {
-                    rounded.add(u64::from(!is_float(double)));
+                    rounded.add(u64::from(!double.is_nan() && widen_float(double as f32) != double));
                     out.extend((double as f32).to_le_bytes());
                 }
             },

@@ -148,18 +148,8 @@ impl Condition {
             let compile = |expr: &ast::Expr| compile_expr(expr, &mut RowResolver(scope));
             let values =
                 coercion::align([compile(first)?, compile(second)?], [&RowResolver(scope), &RowResolver(scope)]);
-            // A lookup takes a FLOAT key as it is stored.
-            let is_stored_key = |it: &TypedExpr| {
-                it.data_type == Type::Double
-                    && sides_of(&it.expr) == [false, true]
-                    && right_key.contains(&with_right_at(it.expr.clone(), 0))
-            };
-            let [a, b] = match !scope.rules.has_postgres_types && values.iter().any(is_stored_key) {
-                true => values,
-                false => {
-                    crate::compile::postgresql::align_compared(values, &RowResolver(scope), location_of(conjunct))?
-                }
-            };
+            let [a, b] =
+                crate::compile::postgresql::align_compared(values, &RowResolver(scope), location_of(conjunct))?;
             let (first, second) = ((&**first, a), (&**second, b));
             for ((left_ast, left), (right_ast, right)) in [(&first, &second), (&second, &first)] {
                 let own_right = TypedExpr::new(with_right_at(right.expr.clone(), 0), right.data_type.clone());
@@ -212,7 +202,7 @@ impl Condition {
         self.equalities.push(Equality {
             exprs: [left, right],
             data_type,
-            operands: operands.map(|(name, it)| (name, TypedExpr::new(coercion::unrounded(it.expr), it.data_type))),
+            operands,
             nulls_match,
             is_correlation: false,
             rules: Some(rules),
@@ -229,12 +219,7 @@ impl Condition {
         context: &CompileContext,
     ) -> Result<(), Error> {
         let moved: Vec<Equality> = self.equalities.drain(..operands.len()).collect();
-        for (equality, right) in moved.into_iter().zip(operands) {
-            let Equality { operands: [mut left, _], exprs: [compared, _], nulls_match, .. } = equality;
-            // A FLOAT stays rounded.
-            if coercion::unrounded(compared.clone()) == left.1.expr {
-                left.1.expr = compared;
-            }
+        for (Equality { operands: [left, _], nulls_match, .. }, right) in moved.into_iter().zip(operands) {
             self.add_equality(
                 [left, (None, TypedExpr::new(right.expr, right.data_type))],
                 nulls_match,

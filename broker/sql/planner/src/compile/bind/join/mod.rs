@@ -92,8 +92,7 @@ impl Binder<'_> {
             let [left, right] = [0, 1].map(|side| sides[side].scope.column(name));
             let rows = sides.each_ref().map(|side| RowResolver(&side.scope));
             let mut columns = coercion::align([left?, right?], [&rows[0], &rows[1]]);
-            let is_key = sides[1].unique_key().is_some_and(|key| key.contains(&columns[1].expr));
-            if columns.iter().any(|it| it.data_type.is_timestamp() || (it.data_type == Type::Double && !is_key)) {
+            if columns.iter().any(|column| column.data_type.is_timestamp()) {
                 columns = crate::compile::postgresql::align_across(columns, [&rows[0], &rows[1]], name.at)?;
             }
             condition.add_equality(

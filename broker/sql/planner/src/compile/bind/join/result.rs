@@ -25,7 +25,7 @@ pub(super) fn joined_value(
         JoinKind::Right => TypedExpr::new(shifted(right.expr, first_right), right.data_type),
         JoinKind::Full => {
             let original = representative(&[left.expr, right.expr], &equality.data_type, context);
-            let [left, right] = equality.exprs.clone().map(crate::compile::coercion::unrounded);
+            let [left, right] = equality.exprs.clone();
             TypedExpr::new(
                 retyped(&original, Expr::Coalesce(vec![left, shifted(right, first_right)]), context),
                 equality.data_type.clone(),
