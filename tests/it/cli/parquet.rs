@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use super::leat::HttpBroker;
+use crate::harness::wait_until;
 
 fn write(root: &Path, name: &str, text: &str) {
     let path = root.join(name);
@@ -145,7 +146,12 @@ fn a_constant_is_rounded_for_a_float_of_32_bits() {
          CREATE STREAM framed WITH (kafka_topic='avro', value_format='AVRO') AS SELECT id, f, fs, d FROM loaded;
          CREATE MATERIALIZED VIEW widened AS SELECT id, CAST(d AS FLOAT) AS f FROM loaded;
          SELECT COUNT(*) FROM framed");
-    for source in ["loaded", "copied", "framed", "avro"] {
+    let (columns, insert) = ("(id INT, f FLOAT, fs ARRAY<FLOAT>, d DOUBLE)", "SELECT id, f, fs, d FROM loaded");
+    sql(&format!(
+        "CREATE STREAM declared {columns} WITH (kafka_topic='declared', value_format='PROTOBUF', dialect='standard');
+         INSERT INTO declared {insert}"
+    ));
+    for source in ["loaded", "copied", "framed", "avro", "declared"] {
         assert_eq!(sql(&format!("SELECT f FROM {source} ORDER BY id")), "f\n2207537.2\n1073741800.0\n0.1\n");
         for (condition, ids) in [
             ("f = 2207537.25", "1"),
@@ -168,4 +174,17 @@ fn a_constant_is_rounded_for_a_float_of_32_bits() {
     assert_eq!(sql("SELECT id FROM loaded GROUP BY id HAVING MAX(f) = 1073741824"), "id\n2\n");
     // A cast keeps all digits.
     assert_eq!(sql("SELECT id FROM widened WHERE f > 1073741823"), "id\n2\n");
+    // So does a FLOAT whose schema has a double.
+    sql("CREATE STREAM doubles (id INT, d FLOAT) WITH (kafka_topic='avro', value_format='AVRO', dialect='standard')");
+    assert_eq!(sql("SELECT id FROM doubles WHERE d > 1073741823"), "id\n2\n");
+    sql(
+        "CREATE TABLE raw (f FLOAT) WITH ('connector'='kafka', 'topic'='raw', 'format'='avro'); INSERT INTO raw VALUES (2207537.25)",
+    );
+    let query = "SET 'dialect' = 'standard'; SELECT f FROM raw WHERE f = 2207537.25";
+    assert_eq!(broker.run(&["sql", "-o", "csv", "--until-end", query]).ok(), "f\n2207537.2\n");
+
+    sql("CREATE STREAM narrowed WITH (value_format='AVRO') AS SELECT CAST(d AS FLOAT) AS f FROM loaded");
+    wait_until("both long numbers are reported", || {
+        broker.run(&["sql", "-o", "csv", "SHOW PIPELINES"]).failed(0).contains("In 2 records, 'f' was rounded")
+    });
 }

@@ -10,11 +10,11 @@ use crate::reader_schemas::ImageVersions;
 use crate::schemas::CallerSubjects;
 use crate::settings;
 
-/// The statement's settings, with the units of its sources' times.
+/// The statement's settings, with the units of its sources' times, and the widths of their floats.
 pub(super) fn with_units(cx: Context<'_>, catalog: &Catalog, statement: &Statement) -> Overrides {
     let mut settings = cx.settings.clone();
     if Corrections::of(&settings).coerces_inferred_columns {
-        settings.extend(compile::nanosecond_settings(
+        settings.extend(compile::encoding_settings(
             statement,
             &catalog.definitions,
             &ImageVersions::new(cx.authorizer.server),

@@ -71,7 +71,7 @@ pub(crate) use call::is_listed_function;
 pub use catalog::{
     Bound, COUNTS_COLUMNS, COUNTS_SUFFIX, Catalog, Definition, DefinitionColumn, Dialect, SourceKind, is_hidden_column,
 };
-pub use coercion::{Coercion, LENIENT_OPTION, keeps_original_text, nanosecond_settings, nested_lenient_name};
+pub use coercion::{Coercion, LENIENT_OPTION, encoding_settings, keeps_original_text, nested_lenient_name};
 pub use connector::{ConnectorDefinition, TABLE_OPTIONS};
 pub use constraint::Constraint;
 pub use context::StatementTime;

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::floats::{COMPARING_FUNCTIONS, round_to_floats};
 pub(super) use self::operands::{Usage, align, align_default, implicit, resolve, resolve_expr, signed};
 pub use self::outliers::{LENIENT_OPTION, keeps_original_text, nested_lenient_name};
-pub use self::sources::nanosecond_settings;
+pub use self::sources::encoding_settings;
 pub(super) use self::sources::{annotate, is_coercible};
 pub(super) use self::value::{assigned, counted_time, encoded_type};
 
