@@ -134,7 +134,7 @@ fn a_fractional_unix_time_is_rounded_for_the_record() {
 }
 
 #[test]
-fn a_constant_is_rounded_for_a_float_of_32_bits() {
+fn a_float_of_32_bits_equals_the_constants_that_round_to_it() {
     let (broker, directory) = (HttpBroker::start(), tempfile::tempdir().unwrap());
     let file = directory.path().join("floats.parquet").to_str().unwrap().to_owned();
     let rows = "SELECT id, CAST(x AS FLOAT) AS f, ARRAY[CAST(x AS FLOAT)] AS fs, x AS d \
@@ -172,6 +172,10 @@ fn a_constant_is_rounded_for_a_float_of_32_bits() {
         }
     }
     assert_eq!(sql("SELECT id FROM loaded GROUP BY id HAVING MAX(f) = 1073741824"), "id\n2\n");
+    assert_eq!(sql("SELECT NULLIF(123456789, f) AS n FROM loaded WHERE id = 1"), "n\n123456789.0\n");
+    // Another writer can put a double into a topic of floats.
+    sql("CREATE STREAM mixed AS SELECT id, f FROM loaded; INSERT INTO mixed (id, f) VALUES (4, 1736932905.5)");
+    assert_eq!(sql("SELECT id FROM mixed WHERE f > 1736932900.5"), "id\n4\n");
     // A cast keeps all digits.
     assert_eq!(sql("SELECT id FROM widened WHERE f > 1073741823"), "id\n2\n");
     // So does a FLOAT whose schema has a double.
@@ -185,6 +189,9 @@ fn a_constant_is_rounded_for_a_float_of_32_bits() {
 
     sql("CREATE STREAM narrowed WITH (value_format='AVRO') AS SELECT CAST(d AS FLOAT) AS f FROM loaded");
     wait_until("both long numbers are reported", || {
-        broker.run(&["sql", "-o", "csv", "SHOW PIPELINES"]).failed(0).contains("In 2 records, 'f' was rounded")
+        broker
+            .run(&["sql", "-o", "csv", "DESCRIBE narrowed EXTENDED"])
+            .failed(0)
+            .contains("In 2 records, 'f' was rounded")
     });
 }

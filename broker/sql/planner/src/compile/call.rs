@@ -306,7 +306,7 @@ fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Resu
         postgresql::align(&mut arguments, resolver, at)?;
     }
     if super::coercion::COMPARING_FUNCTIONS.contains(&name.as_str()) && arguments.len() == 2 {
-        super::coercion::round_to_floats(&mut arguments, resolver);
+        super::coercion::match_floats(&mut arguments, resolver);
     }
     if let Some(chosen) = postgresql::json::choice(&name, &arguments, resolver, at)? {
         return Ok(chosen);

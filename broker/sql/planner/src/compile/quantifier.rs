@@ -42,7 +42,7 @@ pub(super) fn compile(
     }
     let mut operands = [compile_expr(value, resolver)?, compile_expr(array, resolver)?];
     super::system::align(&mut operands, rules, at, context)?;
-    super::coercion::round_to_floats(&mut operands, resolver);
+    super::coercion::match_floats(&mut operands, resolver);
     let [mut value, mut array] = operands;
     let own_type = super::postgresql::dominant_type(&value, resolver)
         .or((value.data_type == Type::Date && rules.has_postgres_types).then_some(PgType::DATE));

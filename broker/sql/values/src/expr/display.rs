@@ -78,7 +78,7 @@ impl<'a> Columns<'a> {
             // The dialect implies it, and the statement does not spell it out.
             Expr::OrNull(operand) => self.text(operand),
             Expr::Coalesce(list) => format!("COALESCE({})", self.list(list)),
-            Expr::Call(function, arguments, _) if function.is_comparison_key() => self.list(arguments),
+            Expr::Call(function, arguments, _) if function.is_comparison_key() => self.text(&arguments[0]),
             Expr::Call(_, arguments, Some(context)) if let super::CallContext::Closure(closure) = &**context => {
                 format!("{}({})", closure.name, self.list(arguments))
             }

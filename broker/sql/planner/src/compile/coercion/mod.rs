@@ -6,7 +6,7 @@
 //!   sources    which columns have a coercion
 //!   outliers   that of a sampled column with a few values of another type
 //!   operands   where an operation applies it
-//!   floats     the rounding of constants that are compared with a float of 32 bits
+//!   floats     constants that are compared with a float of 32 bits
 //!   output     where the columns of a result apply it
 //!   value      the expression that converts
 //! ```
@@ -21,7 +21,7 @@ mod value;
 use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::floats::{COMPARING_FUNCTIONS, round_to_floats};
+pub(super) use self::floats::{COMPARING_FUNCTIONS, match_floats};
 pub(super) use self::operands::{Usage, align, align_default, implicit, resolve, resolve_expr, signed};
 pub use self::outliers::{LENIENT_OPTION, keeps_original_text, nested_lenient_name};
 pub use self::sources::encoding_settings;
@@ -55,7 +55,7 @@ pub(super) enum Conversion {
     Narrow,
     /// From a `BIGINT UNSIGNED`, or an integer that is computed from one, to a `BIGINT`.
     Signed,
-    /// Of the constants that are compared with it, to a float of 32 bits.
+    /// From a float of 32 bits to a constant that it is compared with, and that rounds to it.
     Float,
     /// From a lenient column to text: that of its field if this is preferred, and otherwise that of its value.
     Original,

@@ -40,7 +40,12 @@ const NANOSECONDS: &str = "nanoseconds";
 const FLOATS: &str = "floats";
 
 fn setting_name(kind: &str, source: &Definition, part: Part) -> String {
-    format!("{SCHEMA_SETTING_PREFIX}{kind}.{}.{}", part.name(), source.topic)
+    // The declarations of a topic can have different formats.
+    format!(
+        "{SCHEMA_SETTING_PREFIX}{kind}.{}.{}",
+        part.name(),
+        if kind == FLOATS { &source.name } else { &source.topic }
+    )
 }
 
 /// The top-level fields of a schema that have floats of 32 bits.

@@ -16,7 +16,7 @@ use crate::compile::scope::TypedExpr;
 use crate::optimize::expressions::passed_columns;
 
 /// The functions whose result consists of values of their first argument.
-const SELECTING_FUNCTIONS: &str = "CANONICAL CHECK_SIZE NULLIF ROUND_TO_FLOAT ARRAY_DISTINCT ARRAY_EXCEPT ARRAY_INTERSECT \
+const SELECTING_FUNCTIONS: &str = "CANONICAL CHECK_SIZE NULLIF MATCH_FLOAT ARRAY_DISTINCT ARRAY_EXCEPT ARRAY_INTERSECT \
                                    ARRAY_REMOVE ARRAY_REVERSE ARRAY_SLICE ARRAY_SORT SLICE [:]";
 
 /// Those whose result consists of values of any argument.

@@ -227,7 +227,7 @@ pub(in crate::compile) fn align_compared<T: AsMut<[TypedExpr]>>(
 ) -> Result<T, Error> {
     let all = values.as_mut();
     all.iter_mut().filter(|it| it.data_type == Type::Double).for_each(|it| *it = narrowed(it.clone(), resolver));
-    coercion::round_to_floats(all, resolver);
+    coercion::match_floats(all, resolver);
     let needs_zone = |it: &TypedExpr| match &it.expr {
         Expr::Literal(Value::String(text)) if text.get(..10).and_then(parse_date).is_some() => {
             let rules = resolver.rules();

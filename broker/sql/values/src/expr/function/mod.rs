@@ -43,7 +43,7 @@ pub use resolution::Resolution;
 pub use search::{ASCII_CLASSES, LIKE};
 pub use signature::{Parameter, Returns};
 pub use strict::{
-    CANONICAL, CHECK_NOT_NULL, CONFORM, ENCODED_ELEMENTS, ENCODED_FIELD, ENCODED_PAIRS, ORDINAL, ROUND_TO_FLOAT,
+    CANONICAL, CHECK_NOT_NULL, CONFORM, ENCODED_ELEMENTS, ENCODED_FIELD, ENCODED_PAIRS, MATCH_FLOAT, ORDINAL,
     TIME_COUNT,
 };
 pub use temporal::is_field as is_time_field;
@@ -334,7 +334,7 @@ pub(super) fn storable() -> impl Iterator<Item = &'static Function> {
             &ASCII_CLASSES,
             &RANDOM,
             &ENCODED_ELEMENTS,
-            &ROUND_TO_FLOAT,
+            &MATCH_FLOAT,
         ])
         .chain([&LIKE, &CUBE, &JSON_ITEMS, &NO_JSON, &CHECK_RESULT, &CHECK_SIZE, &SINGLE_ROW, &DESCENDING])
 }

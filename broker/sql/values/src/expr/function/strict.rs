@@ -63,10 +63,10 @@ const NULL_IF_INVALID: [&str; 9] = ["SUBSTRING", "CHR", "LPAD", "RPAD", "UNHEX",
 /// Makes equal doubles identical, at any depth, so that they can be compared as bytes.
 pub static CANONICAL: Function = strict(&["CANONICAL"], &[Any], Returns::First, Eval::Plain(|v| Ok(canonical(&v[0]))));
 
-/// The double that stands for the float nearest to a number, or to each of an array. One outside the range of floats
-/// stays as it is.
-pub static ROUND_TO_FLOAT: Function =
-    strict(&["ROUND_TO_FLOAT"], &[Any], Returns::First, Eval::Plain(|v| Ok(round_to_float(&v[0]))));
+/// Replaces a double that is the shortest form of a float by a number of the second argument that rounds to this float, if
+/// there is one. In an array, it replaces each element.
+pub static MATCH_FLOAT: Function =
+    strict(&["MATCH_FLOAT"], &[Any, Array], Returns::First, Eval::Plain(|v| Ok(match_float(&v[0], &v[1]))));
 
 /// [`operations::ordinal`] of a double.
 pub static ORDINAL: Function = strict(&["ORDINAL"], &[Parameter::Double], Returns::BigInt, Eval::Plain(ordinal));
@@ -116,9 +116,9 @@ impl Function {
         is_checked.then_some(CallContext::Defined)
     }
 
-    /// Whether a call cannot fail, and only prepares its argument for a comparison.
+    /// Whether a call cannot fail, and only prepares its first argument for a comparison.
     pub fn is_comparison_key(&self) -> bool {
-        *self == ORDINAL || *self == CANONICAL || *self == ROUND_TO_FLOAT
+        *self == ORDINAL || *self == CANONICAL || *self == MATCH_FLOAT
     }
 
     /// See [`CallContext::Defined`].
@@ -330,13 +330,14 @@ fn canonical(value: &Value) -> Value {
     }
 }
 
-fn round_to_float(value: &Value) -> Value {
-    match (value, value.as_double()) {
-        (Value::Array(items), _) => Value::Array(items.iter().map(round_to_float).collect()),
-        (_, Some(double)) if (double as f32).is_finite() && double as f32 != 0.0 => {
-            Value::Double(widen_float(double as f32))
+fn match_float(value: &Value, numbers: &Value) -> Value {
+    match (value, numbers) {
+        (Value::Array(items), _) => Value::Array(items.iter().map(|item| match_float(item, numbers)).collect()),
+        (&Value::Double(double), Value::Array(numbers)) => {
+            let number = numbers.iter().find(|it| it.as_double().is_some_and(|it| it as f32 == double as f32));
+            number.filter(|_| widen_float(double as f32) == double).unwrap_or(value).clone()
         }
-        (_, double) => double.map_or(Value::Null, Value::Double),
+        _ => value.clone(),
     }
 }
 
