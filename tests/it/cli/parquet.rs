@@ -176,9 +176,12 @@ fn a_float_of_32_bits_equals_the_constants_that_round_to_it() {
     // Another writer can put a double into a topic of floats.
     sql("CREATE STREAM mixed AS SELECT id, f FROM loaded; INSERT INTO mixed (id, f) VALUES (4, 1736932905.5)");
     assert_eq!(sql("SELECT id FROM mixed WHERE f > 1736932900.5"), "id\n4\n");
-    // A cast keeps all digits.
+    // A cast keeps all digits, and so does JSON.
     assert_eq!(sql("SELECT id FROM widened WHERE f > 1073741823"), "id\n2\n");
-    // So does a FLOAT whose schema has a double.
+    sql("CREATE STREAM text (f FLOAT) WITH (kafka_topic='text', value_format='JSON_SR', dialect='standard');
+         INSERT INTO text VALUES (1700000000), (1700000000.5)");
+    assert_eq!(sql("SELECT f FROM text WHERE f >= 1700000000.5"), "f\n1700000000.5\n");
+    // The same holds for a FLOAT whose schema has a double.
     sql("CREATE STREAM doubles (id INT, d FLOAT) WITH (kafka_topic='avro', value_format='AVRO', dialect='standard')");
     assert_eq!(sql("SELECT id FROM doubles WHERE d > 1073741823"), "id\n2\n");
     sql(

@@ -3,16 +3,16 @@
 //! It never creates the root. If the root is missing, as on a disk that is not mounted, writes would
 //! fill the wrong disk and objects would seem lost, so every request fails instead.
 
-use std::fs::{self, File, Metadata, OpenOptions};
+use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use leat_storage::fs::permissions::{create_dir, create_file};
 use leat_storage::remote::Buffer;
 use rustix::fs::{Advice, fadvise};
 use rustix::io::Errno;
@@ -162,7 +162,7 @@ fn parents(root: &Path, name: &str) -> Vec<PathBuf> {
 fn publish(root: &Path, name: &str, mode: PutMode, create: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
     let (path, parents) = (root.join(name), parents(root, name));
     let temporary = path.with_file_name(format!("{TEMPORARY_PREFIX}{:016x}", rand::random::<u64>()));
-    let create_directory = |directory| match fs::create_dir(directory) {
+    let create_directory = |directory: &PathBuf| match create_dir(directory, 0o777) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         created => created,
     };
@@ -189,7 +189,7 @@ fn publish(root: &Path, name: &str, mode: PutMode, create: impl Fn(&Path) -> io:
 
 fn write(path: &Path, data: &[u8]) -> io::Result<()> {
     // Restore points contain password hashes.
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o640).open(path)?;
+    let mut file = create_file(path, 0o640)?;
     for (index, step) in data.chunks(SYNC_STEP_BYTES).enumerate() {
         if index > 0 {
             file.sync_data()?;
@@ -212,7 +212,7 @@ fn link(from: &Path, to: &Path) -> io::Result<()> {
     if fs::hard_link(from, to).is_err() {
         // On NFS, the link may exist despite the error. Truncating it would empty the source.
         let mut source = File::open(from)?;
-        io::copy(&mut source, &mut OpenOptions::new().write(true).create_new(true).mode(0o640).open(to)?)?;
+        io::copy(&mut source, &mut create_file(to, 0o640)?)?;
     }
     let file = File::open(to)?;
     // The age of an object decides whether it is an orphan. Only the file's owner can set it.

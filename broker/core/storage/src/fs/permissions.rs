@@ -10,10 +10,11 @@ use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
 use rustix::fs::{Mode, OFlags, mkdirat, openat};
+use rustix::process::geteuid;
 
 const OWNER: u32 = 0o700;
 const GROUP: u32 = 0o070;
@@ -39,7 +40,7 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     // Group permissions beside those of all users come from a umask, not from a decision. Setgid is
     // one: it marks a directory that is meant for its group.
     let restricted = if mode & SETGID == 0 { mode & !(GROUP | OTHERS) } else { mode & !OTHERS };
-    let changed = match metadata.uid() == rustix::process::geteuid().as_raw() {
+    let changed = match metadata.uid() == geteuid().as_raw() {
         true => fs::set_permissions(path, Permissions::from_mode(restricted)),
         false => Err(io::Error::other("it belongs to another user")),
     };
@@ -60,38 +61,59 @@ pub(super) fn create_dir_all(path: &Path) -> io::Result<()> {
 }
 
 fn create_directories(path: &Path, mode: u32) -> io::Result<()> {
-    if rustix::process::geteuid().is_root() {
-        let missing = Vec::from_iter(path.ancestors().take_while(|it| !it.exists()));
-        for directory in missing.into_iter().rev() {
-            create_for_owner(directory, |parent, name| {
-                mkdirat(parent, name, Mode::from_raw_mode(mode))?;
-                openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
-            });
+    if geteuid().is_root() {
+        for directory in Vec::from_iter(path.ancestors().take_while(|it| !it.exists())).into_iter().rev() {
+            // The next step reports a failure.
+            let _ = create_dir(directory, mode);
         }
     }
     DirBuilder::new().recursive(true).mode(mode).create(path)
 }
 
-/// Precedes the opening of a file that is created if it is missing.
+/// Creates a directory. As root, it does so for the owner of its parent.
+///
+/// # Errors
+/// It exists, or cannot be created.
+pub fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
+    let created = create_for_owner(path, |parent, name| {
+        mkdirat(parent, name, Mode::from_raw_mode(mode))?;
+        openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
+    });
+    created.map_or_else(|| DirBuilder::new().mode(mode).create(path), |it| it.map(drop))
+}
+
+/// Creates a file for writing. As root, it does so for the owner of its directory.
+///
+/// # Errors
+/// It exists, or cannot be created.
+pub fn create_file(path: &Path, mode: u32) -> io::Result<fs::File> {
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    create_for_owner(path, |parent, name| openat(parent, name, flags, Mode::from_raw_mode(mode)))
+        .unwrap_or_else(|| fs::File::options().write(true).create_new(true).mode(mode).open(path))
+}
+
+/// Precedes the opening of a file that is created if it is missing, and which reports any failure.
 pub(super) fn prepare_file(path: &Path) {
-    if rustix::process::geteuid().is_root() {
-        let flags = OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        create_for_owner(path, |parent, name| openat(parent, name, flags, Mode::from_raw_mode(file_mode(path))));
+    if geteuid().is_root() {
+        let _ = create_file(path, file_mode(path));
     }
 }
 
-/// Creates an entry for the user who owns its directory, unless that is root. That user may replace paths meanwhile, so
-/// `create` must follow no symbolic link. After a failure, the caller creates the entry as usual.
-fn create_for_owner(path: &Path, create: impl FnOnce(&fs::File, &OsStr) -> rustix::io::Result<OwnedFd>) {
-    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return };
+/// `None` unless root creates an entry in another user's directory. That user may replace paths meanwhile, so `create` must
+/// follow no symbolic link.
+fn create_for_owner(
+    path: &Path,
+    create: impl FnOnce(&fs::File, &OsStr) -> rustix::io::Result<OwnedFd>,
+) -> Option<io::Result<fs::File>> {
+    let (parent, name) = path.parent().zip(path.file_name()).filter(|_| geteuid().is_root())?;
     // The dot also stands for the empty parent of a relative path.
-    if let Ok(parent) = fs::File::open(parent.join("."))
-        && let Ok(owner) = parent.metadata()
-        && owner.uid() != 0
-        && let Ok(entry) = create(&parent, name)
-    {
-        let _ = fchown(entry, Some(owner.uid()), Some(owner.gid()));
-    }
+    let parent = fs::File::open(parent.join(".")).ok()?;
+    let owner = parent.metadata().ok().filter(|it| it.uid() != 0)?;
+    Some(create(&parent, name).map_err(io::Error::from).map(|entry| {
+        // Some file systems have no owners.
+        let _ = fchown(&entry, Some(owner.uid()), Some(owner.gid()));
+        entry.into()
+    }))
 }
 
 /// The mode for a new file at `path`.

@@ -1,6 +1,7 @@
 //! The directory store.
 
 use std::fs::{self, File};
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -54,4 +55,16 @@ async fn a_deletion_continues_after_a_failure_and_names_the_object() {
     let error = store.delete(&claim(), ["missing", "directory", "file"].map(str::to_owned).to_vec()).await.unwrap_err();
     assert!(error.to_string().contains("directory: "), "{error}");
     assert_eq!(names(&store, "").await, ["directory/a"]);
+}
+
+#[tokio::test]
+async fn objects_belong_to_the_owner_of_the_store() {
+    let root = tempfile::tempdir().unwrap();
+    // Only root can use another user's directory.
+    if rustix::process::geteuid().is_root() {
+        chown(root.path(), Some(65_534), Some(65_534)).unwrap();
+    }
+    open_directory(root.path()).put("a/b/object", Bytes::new()).await.unwrap();
+    let owners = ["", "a", "a/b", "a/b/object"].map(|name| fs::metadata(root.path().join(name)).unwrap().uid());
+    assert_eq!(owners, [owners[0]; 4]);
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leat_formats::schema::{infer, nanosecond_fields};
-use leat_plan::{ColumnOrigin, Conventions, SchemaFormat};
+use leat_plan::{ColumnOrigin, Conventions, Encoding, SchemaFormat};
 use leat_schema::Schema;
 use leat_values::expr::shorten;
 use leat_values::logical::LogicalType;
@@ -48,10 +48,12 @@ fn setting_name(kind: &str, source: &Definition, part: Part) -> String {
     )
 }
 
-/// The top-level fields of a schema that have floats of 32 bits.
+/// The top-level fields of a schema that have floats of 32 bits. JSON keeps all digits, whatever its schema says.
 fn float_fields(format: SchemaFormat, schema: &Schema, full_name: Option<&str>) -> Vec<String> {
     let inferred = infer(SchemaFormat { conventions: Conventions::Standard, ..format }, schema, full_name);
-    let Ok(LogicalType::Struct(fields)) = inferred else { return Vec::new() };
+    let (Ok(LogicalType::Struct(fields)), false) = (inferred, format.encoding == Encoding::Json) else {
+        return Vec::new();
+    };
     let has_only_floats = |it: &LogicalType| has_float(it) && !it.contains(&|it| *it == LogicalType::Double);
     fields.into_iter().filter(|it| has_only_floats(&it.1)).map(|it| it.0).collect()
 }
